@@ -1,4 +1,8 @@
 //! `lab check`: shows which files of a handout are graded, and what the grader would object to.
+//!
+//! A *handout* is the learner's copy of the labs. The grader takes only the files that the learner
+//! is meant to write, searches them for forbidden names such as `unsafe`, and builds them with its
+//! own copy of all other, *provided* files. `lab test` prints the same objections.
 
 use std::fs;
 use std::path::Path;
@@ -28,7 +32,7 @@ pub fn check(root: &Path) -> Result<bool> {
         &changed_provided_files(root),
     );
     print_section("names that break a rule:", &findings);
-    if let Some(warning) = warning(root) {
+    if let Some(warning) = ignored_changes_warning(root) {
         println!("warning: {warning}");
     }
 
@@ -59,7 +63,7 @@ pub fn objection(findings: &[Finding]) -> Option<String> {
 
 /// Says that provided code has changed, on which the learner's code could depend. `None` outside a
 /// handout.
-pub fn warning(root: &Path) -> Option<String> {
+pub fn ignored_changes_warning(root: &Path) -> Option<String> {
     let mut changed = changed_provided_files(root);
     changed.retain(|name| name.contains("/src/") || name.ends_with("Cargo.toml"));
     let first = changed.first()?;
@@ -77,13 +81,19 @@ pub fn warning(root: &Path) -> Option<String> {
 /// tell, because a correction by the staff may have arrived as the learner's own commit.
 fn changed_provided_files(root: &Path) -> Vec<String> {
     let record = fs::read_to_string(root.join(PROVIDED)).unwrap_or_default();
-    let differs = |(checksum, name): &(&str, &str)| {
-        let text = fs::read_to_string(root.join(name)).unwrap_or_default().replace("\r\n", "\n");
-        format!("{:08x}", crc32fast::hash(text.as_bytes())) != *checksum
-    };
-    let lines = record.lines().filter(|line| !line.starts_with('#'));
-    let files = lines.filter_map(|line| line.split_once(' '));
-    files.filter(differs).map(|(_, name)| name.to_owned()).collect()
+    record
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .filter_map(|line| line.split_once(' '))
+        .filter(|(recorded, name)| checksum(&root.join(name)) != *recorded)
+        .map(|(_, name)| name.to_owned())
+        .collect()
+}
+
+/// The checksum of a file as [`PROVIDED`] records it. A missing file counts as empty.
+fn checksum(path: &Path) -> String {
+    let text = fs::read_to_string(path).unwrap_or_default().replace("\r\n", "\n");
+    format!("{:08x}", crc32fast::hash(text.as_bytes()))
 }
 
 #[cfg(test)]
@@ -108,14 +118,17 @@ mod tests {
         }
         write(PROVIDED, &provided.map(|name| format!("ddeaa107 {name}\n")).concat());
         write("raft/src/lib.rs", "a\r\n");
-        assert_eq!((changed_provided_files(root), warning(root)), (Vec::new(), None));
+        assert_eq!(
+            (changed_provided_files(root), ignored_changes_warning(root)),
+            (Vec::new(), None)
+        );
 
         for name in &provided {
             write(name, "b\n");
         }
         assert_eq!(changed_provided_files(root), provided);
         let expected = "the grader ignores your changes to raft/Cargo.toml and 1 more.";
-        assert!(warning(root).unwrap().starts_with(expected));
+        assert!(ignored_changes_warning(root).unwrap().starts_with(expected));
         assert!(check(root).unwrap(), "a changed file is only a warning");
 
         // Unlike a changed file, a forbidden name fails the check.

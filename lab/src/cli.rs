@@ -5,3 +5,5 @@ pub(crate) mod choice;
 pub(crate) mod help;
 pub mod options;
 pub mod progress;
+mod spelling;
+mod values;

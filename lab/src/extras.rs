@@ -1,5 +1,9 @@
 //! The commands that handouts leave out: those for staff, for real clusters and for new services.
 //! A command that is added here needs no entry in `lab/handout/data`.
+//!
+//! A *handout* is the learner's copy of the labs. The *gallery* is a collection of known bugs that
+//! can be *planted* in the code, to check that the tests catch them. Most of these commands only
+//! forward their options to the program `staff`.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -43,13 +47,11 @@ pub enum Command {
 
 pub fn execute(command: Command) -> Result<ExitCode> {
     match command {
-        Command::Gallery(options) => programs::run("staff", &["gallery"], options),
-        Command::CheckMarks(options) => programs::run("staff", &["check-marks"], options),
-        Command::Bench(options) => programs::run("staff", &["bench"], with_part("--lab", options)),
-        Command::Handout(options) => {
-            programs::run("staff", &["handout"], with_part("--labs", options))
-        }
-        Command::Grade(options) => programs::run("staff", &["grade"], options),
+        Command::Gallery(options) => run_staff("gallery", options),
+        Command::CheckMarks(options) => run_staff("check-marks", options),
+        Command::Bench(options) => run_staff("bench", with_part("--lab", options)),
+        Command::Handout(options) => run_staff("handout", with_part("--labs", options)),
+        Command::Grade(options) => run_staff("grade", options),
         Command::NewService { name, from, timed } => {
             service::new_service(&name, from.as_deref(), timed).map(|()| ExitCode::SUCCESS)
         }
@@ -59,6 +61,10 @@ pub fn execute(command: Command) -> Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
     }
+}
+
+fn run_staff(subcommand: &str, options: programs::Options) -> Result<ExitCode> {
+    programs::run("staff", &[subcommand], options)
 }
 
 /// Puts `option` before a leading part, as in `lab bench 4c`, because `staff` needs that.
@@ -82,7 +88,7 @@ pub struct Planted {
 pub fn play_with_bug(bug: &str, choice: &TestChoice, port: u16) -> Result<ExitCode> {
     choice.warn_unused_because(&[], "the bug decides which test runs");
     let options = ["--bug", bug, "--play", &port.to_string()].map(Into::into).to_vec();
-    programs::run("staff", &["gallery"], programs::Options { options })
+    run_staff("gallery", programs::Options { options })
 }
 
 // The first step of `lab hunt`, which needs the gallery. Not a doc comment: clap would show that.
@@ -97,11 +103,15 @@ pub struct Canary {
 impl Canary {
     /// Plants one bug, unless the user has declined, and fails if the tests do not find it.
     pub fn run(&self, jobs: usize) -> Result<()> {
-        let arguments = ["canary", "--jobs", &jobs.to_string()].map(Into::into);
-        // An interrupt reaches both programs.
-        if self.canary && !matches!(programs::start("staff", arguments)?, Some(0) | None) {
-            bail!("the check with a planted bug failed; skip it with --canary no");
+        if !self.canary {
+            return Ok(());
         }
-        Ok(())
+
+        let arguments = ["canary", "--jobs", &jobs.to_string()].map(Into::into);
+        match programs::run_to_end("staff", arguments)? {
+            // There is no exit code after Ctrl-C, which also reaches the hunt and stops it.
+            Some(0) | None => Ok(()),
+            Some(_) => bail!("the check with a planted bug failed; skip it with --canary no"),
+        }
     }
 }

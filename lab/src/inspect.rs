@@ -4,6 +4,7 @@
 //! get its trace.
 
 pub(crate) mod figure;
+mod find_trace;
 pub(crate) mod last_run;
 pub(crate) mod log_command;
 pub(crate) mod replay;

@@ -1,10 +1,15 @@
 //! The parts of the labs, which commands select by name.
+//!
+//! Each lab of the course has one or more parts: lab 3 consists of 3A to 3D. A test's name says to
+//! which part it belongs, as in `initial_election_3a`. Beyond today's course there are, among
+//! others, `kv3a` and `kv3b` (the classic key/value lab of 2021) and `nemesis` (random faults).
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail, ensure};
 
-use crate::options::typed;
+use crate::options::{POSITIONAL, typed};
 
 /// A unit of work that is tested and graded on its own, such as `3a`.
 #[derive(Debug, PartialEq, Eq)]
@@ -14,11 +19,16 @@ pub struct Part {
     pub packages: &'static [&'static str],
     /// The text that the names of its tests contain.
     pub filter: &'static str,
-    /// A second test target, which sweeps leave out.
+    /// A test target that the part has in addition to `lab`. Sweeps over many seeds leave it out.
     pub also: Option<&'static str>,
 }
 
 impl Part {
+    /// Whether the course leads through this part, as it does through `3a` but not `kv3a`.
+    pub(crate) fn is_in_course_sequence(&self) -> bool {
+        self.name.starts_with(|first: char| first.is_ascii_digit())
+    }
+
     pub(crate) fn has_test(&self, package: &str, test: &str) -> bool {
         self.packages.contains(&package) && test.contains(self.filter)
     }
@@ -52,51 +62,44 @@ pub const PARTS: &[Part] = &[
 /// and `kv3` for both parts of the classic lab. Returns each part once, in the order of the table.
 /// `option` names the command-line option in error messages.
 pub fn parse(option: &str, text: &str) -> Result<Vec<&'static Part>> {
-    let positions = |name: &str| {
-        let name = name.trim().to_ascii_lowercase();
-        match positions_of(&name) {
-            Some(found) => Ok(found),
-            None => bail!(
-                "{}: there is no part {name}: choose one of {}, a range or a list",
-                typed(option, text),
-                names()
-            ),
-        }
-    };
-
-    let mut wanted = [false; PARTS.len()];
+    let mut positions = BTreeSet::new();
     for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
-        if item == "all" {
-            wanted.fill(true);
-        } else {
-            let (from, to) = item.split_once('-').unwrap_or((item, item));
-            let range = positions(from)?.start..positions(to)?.end;
-            if range.is_empty() {
-                bail!("{}: {item} is an empty range", typed(option, text));
-            }
-            wanted[range].fill(true);
-        }
+        let range =
+            parse_item(item).map_err(|error| anyhow!("{}: {error}", typed(option, text)))?;
+        positions.extend(range);
     }
 
-    let parts: Vec<&Part> = PARTS
-        .iter()
-        .zip(wanted)
-        .filter(|(_, is_wanted)| *is_wanted)
-        .map(|(part, _)| part)
-        .collect();
-    if parts.is_empty() {
-        bail!("no tests were selected: use {}", typed(option, &names()));
+    ensure!(!positions.is_empty(), "no tests were selected: use {}", typed(option, &names()));
+    Ok(positions.into_iter().map(|position| &PARTS[position]).collect())
+}
+
+/// Whether [`parse`] accepts `text`.
+pub(crate) fn is_valid(text: &str) -> bool {
+    parse(POSITIONAL, text).is_ok()
+}
+
+/// The positions in [`PARTS`] that one item of a list selects: a name, a range, or `all`.
+fn parse_item(item: &str) -> Result<Range<usize>> {
+    if item == "all" {
+        return Ok(0..PARTS.len());
     }
-    Ok(parts)
+
+    let (from, to) = item.split_once('-').unwrap_or((item, item));
+    let range = positions_of(from)?.start..positions_of(to)?.end;
+    ensure!(!range.is_empty(), "{item} is an empty range");
+    Ok(range)
 }
 
 /// The positions in [`PARTS`] of the part with this name, or of all parts of this lab.
-fn positions_of(name: &str) -> Option<Range<usize>> {
+fn positions_of(name: &str) -> Result<Range<usize>> {
+    let name = name.trim().to_ascii_lowercase();
     let is_lab = name == "kv3" || (name.len() == 1 && name.parse::<u8>().is_ok());
-    let is_meant = |part: &Part| part.name == name || (is_lab && part.name.starts_with(name));
-    let first = PARTS.iter().position(is_meant)?;
-    let last = PARTS.iter().rposition(is_meant)?;
-    Some(first..last + 1)
+    let is_meant = |part: &Part| part.name == name || (is_lab && part.name.starts_with(&name));
+
+    match (PARTS.iter().position(is_meant), PARTS.iter().rposition(is_meant)) {
+        (Some(first), Some(last)) => Ok(first..last + 1),
+        _ => bail!("there is no part {name}: choose one of {}, a range or a list", names()),
+    }
 }
 
 /// The part that contains the test with this name, such as `figure8_3c`.

@@ -20,23 +20,28 @@ pub struct Options {
 
 /// Runs the subcommand `command` of a program, and passes on its exit code.
 pub fn run(program: &str, command: &[&str], options: Options) -> Result<ExitCode> {
-    let code = start(program, command.iter().map(Into::into).chain(options.options))?;
+    let code = run_to_end(program, command.iter().map(Into::into).chain(options.options))?;
     Ok(code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
 }
 
 /// Runs a program with these arguments. In a checkout of the labs, cargo builds it if needed;
 /// elsewhere it must be in the same directory as this program. Returns its exit code, or `None` if
 /// a signal killed it.
-pub fn start(program: &str, options: impl IntoIterator<Item = OsString>) -> Result<Option<i32>> {
+pub fn run_to_end(
+    program: &str,
+    options: impl IntoIterator<Item = OsString>,
+) -> Result<Option<i32>> {
     let mut command = command_for(program)?;
     let status =
         command.args(options).status().with_context(|| format!("cannot start {program}"))?;
     Ok(status.code())
 }
 
+/// The command that starts `program`: through cargo if its sources are here, or else directly.
 fn command_for(program: &str) -> Result<Command> {
     let manifest = match program {
         "staff" => "grading/staff/Cargo.toml".to_owned(),
+        // For example, `lab-explore` is in `lab/explore`.
         _ => format!("lab/{}/Cargo.toml", program.trim_start_matches("lab-")),
     };
     let installed =

@@ -17,7 +17,7 @@ use std::path::Path;
 use anyhow::{Result, bail};
 
 use crate::binaries::{cargo, workspace};
-use crate::options::{typed, under_make};
+use crate::options::{POSITIONAL, typed, under_make};
 use origin::Origin;
 use template::Template;
 
@@ -93,7 +93,7 @@ fn write_service(folder: &Path, name: &str, root: &Path, template: &Template) ->
     }
     if let Err(problem) = name::check(name, root, template) {
         // The user has typed `NAME=votes` after make, but only `votes` after `lab`.
-        let option = if under_make() { "name" } else { "" };
+        let option = if under_make() { "name" } else { POSITIONAL };
         bail!("{}: {problem}", typed(option, name));
     }
 

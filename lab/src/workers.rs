@@ -5,4 +5,5 @@
 
 pub mod chunks;
 pub mod drive;
+mod interrupts;
 pub mod worker;

@@ -1,4 +1,7 @@
 //! Finds tests by what the user has typed: our name, the course's name, or a part of either.
+//!
+//! MIT's course is written in Go, so it calls our `basic_4b` `TestBasic4B`. The two spellings are
+//! compared in a [normalised](normalise) form.
 
 use super::built::test_name;
 
@@ -31,7 +34,7 @@ const ENDINGS: [(&str, &str); 11] = [
     ("crash_1", "crashworker"),
     ("_1", ""),
     ("_2", ""),
-    ("", ""),
+    ("", ""), // any name may also be the same in the course
 ];
 
 /// How many names an error suggests.
@@ -91,15 +94,17 @@ pub(super) fn suggest_names(wanted: &str, names: &[&str]) -> String {
     });
     ranked.dedup();
 
-    let best = || ranked.iter().take(MAX_SUGGESTIONS);
+    let test_count = ranked.len();
+    ranked.truncate(MAX_SUGGESTIONS);
+
     let close: Vec<&str> =
-        best().filter(|(score, _)| *score > MIN_SIMILARITY).map(|(_, name)| *name).collect();
+        ranked.iter().filter(|(score, _)| *score > MIN_SIMILARITY).map(|(_, name)| *name).collect();
     if !close.is_empty() {
         return format!("similar: {}", close.join(", "));
     }
 
-    let examples: Vec<&str> = best().map(|(_, name)| *name).collect();
-    format!("there are {} tests, such as {}", ranked.len(), examples.join(", "))
+    let examples: Vec<&str> = ranked.iter().map(|(_, name)| *name).collect();
+    format!("there are {test_count} tests, such as {}", examples.join(", "))
 }
 
 /// How closely `wanted` resembles `name`, its spelling in Go, or some consecutive words of it.

@@ -10,7 +10,7 @@ use std::{env, fs};
 use anyhow::{Context as _, Result, bail};
 
 use super::built::{Built, Test, absolute};
-use super::selection::Selection;
+use super::{Purpose, Selection};
 use crate::inspect::last_run::modified;
 
 /// The name that requests these builds. Cargo has no profile of this name.
@@ -19,41 +19,64 @@ pub const NAME: &str = "pgo";
 const BASE_PROFILE: &str = "sweep";
 /// The number of seeds for each test while branches are counted.
 const TRAINING_SEEDS: &str = "3";
+/// What separates the flags in `CARGO_ENCODED_RUSTFLAGS`.
+const FLAG_SEPARATOR: &str = "\x1f";
 
 /// Builds the selected tests twice, and runs them in between if the code has changed.
-pub fn build(selection: &Selection, sweep: bool) -> Result<Built> {
-    let (target, llvm_profdata) = toolchain()?;
+pub(super) fn build(selection: &Selection, purpose: Purpose) -> Result<Built> {
+    let toolchain = find_toolchain()?;
     let folder = absolute(&runner::runs_folder().join(NAME));
     fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
+    eprintln!("{NAME}: after a change, the tests are built twice, which takes some minutes");
 
-    let compile = |profile: &str, flag: String| {
-        let whole_workspace = false;
-        let mut command = selection.command(profile, sweep, whole_workspace);
+    let generate_counts = format!("-Cprofile-generate={}", folder.display());
+    let instrumented = toolchain.compile(selection, purpose, "pgo-counts", &generate_counts)?;
+
+    let tests = selection.tests_for(purpose, &instrumented.binaries, None)?;
+    let count_files = refresh_counts(&tests, &folder)?;
+    let merged = merge(&toolchain.llvm_profdata, &count_files, &folder)?;
+
+    let use_counts = format!("-Cprofile-use={}", merged.display());
+    toolchain.compile(selection, purpose, NAME, &use_counts)
+}
+
+struct Toolchain {
+    /// The compiler's target, such as `x86_64-unknown-linux-gnu`.
+    target: String,
+    /// LLVM's program for merging files of counts.
+    llvm_profdata: PathBuf,
+}
+
+impl Toolchain {
+    /// Builds the tests with an extra compiler `flag`, in a `profile` that is defined on the spot.
+    fn compile(
+        &self,
+        selection: &Selection,
+        purpose: Purpose,
+        profile: &str,
+        flag: &str,
+    ) -> Result<Built> {
+        let mut command = selection.command_for(purpose, profile);
         command.args(["--config", &format!("profile.{profile}.inherits = '{BASE_PROFILE}'")]);
         // Naming a target keeps the flags away from build scripts, which would otherwise write
         // counts too.
-        command.args(["--target", &target]);
-        command.env_remove("RUSTFLAGS").env("CARGO_ENCODED_RUSTFLAGS", with_flag(&flag));
+        command.args(["--target", &self.target]);
+        command.env_remove("RUSTFLAGS").env("CARGO_ENCODED_RUSTFLAGS", with_flag(flag));
         Built::by(command)
-    };
-
-    eprintln!("{NAME}: after a change, the tests are built twice, which takes some minutes");
-    let instrumented = compile("pgo-counts", format!("-Cprofile-generate={}", folder.display()))?;
-    let tests = selection.tests(&instrumented.binaries, None, sweep)?;
-    let count_files = refresh_counts(&tests, &folder)?;
-    let merged = merge(&llvm_profdata, &count_files, &folder)?;
-    compile(NAME, format!("-Cprofile-use={}", merged.display()))
+    }
 }
 
 /// Returns a file of counts in `folder` for each binary. A binary runs only if its file is missing
 /// or older than the binary.
 fn refresh_counts(tests: &[Test], folder: &Path) -> Result<Vec<PathBuf>> {
     let mut count_files = Vec::new();
-    for tests in tests.chunk_by(|a, b| a.binary == b.binary) {
-        let name = tests[0].binary.file_name().context("a binary without a name")?;
+    for tests_of_binary in tests.chunk_by(|a, b| a.binary == b.binary) {
+        let binary = &tests_of_binary[0].binary;
+        let name = binary.file_name().context("a binary without a name")?;
         let file = folder.join(name).with_extension("profraw");
-        if modified(&file) < modified(&tests[0].binary) {
-            record_counts(tests, &file)?;
+        // The time of a missing file is `None`, which is less than any other.
+        if modified(&file) < modified(binary) {
+            record_counts(tests_of_binary, &file)?;
         }
         count_files.push(file);
     }
@@ -64,9 +87,9 @@ fn refresh_counts(tests: &[Test], folder: &Path) -> Result<Vec<PathBuf>> {
 fn with_flag(flag: &str) -> String {
     let encoded = env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_else(|_| {
         let plain = env::var("RUSTFLAGS").unwrap_or_default();
-        plain.split_whitespace().collect::<Vec<_>>().join("\x1f")
+        plain.split_whitespace().collect::<Vec<_>>().join(FLAG_SEPARATOR)
     });
-    if encoded.is_empty() { flag.to_owned() } else { format!("{encoded}\x1f{flag}") }
+    if encoded.is_empty() { flag.to_owned() } else { format!("{encoded}{FLAG_SEPARATOR}{flag}") }
 }
 
 /// Runs tests of one binary, which writes its counts to `file`. It does not matter whether the
@@ -110,17 +133,18 @@ fn merge(llvm_profdata: &Path, count_files: &[PathBuf], folder: &Path) -> Result
 }
 
 /// The target of the compiler, and its `llvm-profdata` or the one that `LLVM_PROFDATA` names.
-fn toolchain() -> Result<(String, PathBuf)> {
+fn find_toolchain() -> Result<Toolchain> {
     let rustc = env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
     let output = Command::new(rustc).args(["--print", "target-libdir"]).output();
     let output = output.context("cannot start rustc")?.stdout;
-    // …/rustlib/x86_64-unknown-linux-gnu/lib
+
+    // The answer has the form `…/rustlib/<target>/lib`, and LLVM's tools are in `bin` next to it.
     let libraries = PathBuf::from(String::from_utf8_lossy(&output).trim());
     let target = libraries.parent().and_then(Path::file_name).context("rustc has no target")?;
     let target = target.to_string_lossy().into_owned();
 
     if let Some(path) = env::var_os("LLVM_PROFDATA") {
-        return Ok((target, path.into()));
+        return Ok(Toolchain { target, llvm_profdata: path.into() });
     }
     let path = libraries.with_file_name("bin").join("llvm-profdata");
     if !path.exists() {
@@ -129,5 +153,5 @@ fn toolchain() -> Result<(String, PathBuf)> {
              name one in LLVM_PROFDATA"
         );
     }
-    Ok((target, path))
+    Ok(Toolchain { target, llvm_profdata: path })
 }

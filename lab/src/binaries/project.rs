@@ -1,4 +1,8 @@
 //! Cargo, and the workspace in which it runs.
+//!
+//! `lab` runs in three kinds of project: a *checkout* of this repository, a *handout* (the copy
+//! without solutions that learners get), and a user's own project. In the first two, [`root`] and
+//! [`workspace`] are the same folder. In the third, the root may be one package of the workspace.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -61,6 +65,7 @@ pub(crate) fn root() -> PathBuf {
     root_from(&std::env::current_dir().unwrap_or_default()).to_path_buf()
 }
 
+/// The [`root`] for a user whose current directory is `here`.
 fn root_from(here: &Path) -> &Path {
     // The search ends at the first workspace, because a service may have its own inside a checkout.
     let project = here.ancestors().find(|folder| is_root_of_labs(folder) || is_workspace(folder));
@@ -107,12 +112,15 @@ pub fn mark_versions(folder: &Path, mark: &str) -> Result<()> {
 
 /// The manifest with `+mark` after the version in `[workspace.package]`, if there is one.
 fn with_marked_version(manifest: &str, mark: &str) -> Option<String> {
-    const VERSION: &str = "\nversion = \"";
-    let section = manifest.find("[workspace.package]\n")?;
-    let start = section + manifest[section..].find(VERSION)? + VERSION.len();
-    let end = start + manifest[start..].find('"')?;
-    let is_in_section = !manifest[section..start].contains("\n[");
-    is_in_section.then(|| format!("{}+{mark}{}", &manifest[..end], &manifest[end..]))
+    let section = &manifest[manifest.find("[workspace.package]\n")?..];
+    let (before_key, value) = section.split_once("\nversion = \"")?;
+    if before_key.contains("\n[") {
+        return None; // this version belongs to a later section
+    }
+
+    let from_closing_quote = &value[value.find('"')?..];
+    let through_version = manifest.strip_suffix(from_closing_quote)?;
+    Some(format!("{through_version}+{mark}{from_closing_quote}"))
 }
 
 #[cfg(test)]

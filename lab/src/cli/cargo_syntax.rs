@@ -1,7 +1,7 @@
 //! Accepts command lines in the style of `cargo test`.
 //!
-//! There, a word without an option is the name of a test. Here it is a part or a crate if there is
-//! one of that name, and otherwise it stands for `--test NAME`:
+//! For cargo, a word without an option is the name of a test. For `lab`, it is a crate or a *part*
+//! of the course (such as 4C) if there is one of that name, and otherwise stands for `--test NAME`:
 //!
 //! ```text
 //!   lab test 4c snapshot -- --nocapture    ─▶    lab test 4c --test snapshot --nocapture
@@ -19,42 +19,23 @@ use crate::parts;
 /// Puts `--test` before the name of a test, and adds the part that the name shows. Anything else is
 /// left for clap and the command to report.
 pub fn translate(program: &clap::Command, mut arguments: Vec<OsString>) -> Result<Vec<OsString>> {
-    // Cargo needs this separator before the options of the test runner.
-    if arguments.get(1).is_some_and(|command| command == "test") {
-        arguments.retain(|argument| argument != "--");
-        // This is how `go test` selects tests.
-        for argument in &mut arguments {
-            if argument == "-run" {
-                *argument = "--run".into();
-            }
-        }
+    let is_test_command = arguments.get(1).is_some_and(|command| command == "test");
+    if is_test_command {
+        accept_foreign_spellings(&mut arguments);
     }
-
-    // Only clap knows which words are values of options, and which stand alone.
-    let Ok(matches) = program.clone().try_get_matches_from(&arguments) else {
+    let Some(BareTest { name, has_location }) = find_bare_test(program, &arguments)? else {
         return Ok(arguments);
     };
-    let Some((command, given)) = matches.subcommand() else { return Ok(arguments) };
-    let Ok(Some(words)) = given.try_get_many::<String>("names") else { return Ok(arguments) };
-    let (parts, tests): (Vec<&String>, Vec<&String>) =
-        words.partition(|word| is_part_or_crate(word));
-    let Some(name) = tests.first() else { return Ok(arguments) };
-
-    let is_given = |option| given.try_contains_id(option).unwrap_or(false);
-    if tests.len() > 1 || is_given("test") {
-        bail!("{name} is no part or crate, and only one name of a test can be given");
-    }
 
     // Without a part, every crate would be built, so try to derive one from the name.
-    if parts.is_empty() && !is_given("lab") && !is_given("binary") {
-        match part_of(name) {
-            Some(part) => arguments.push(part.into()),
-            // Searching all crates takes minutes, so it is no answer to a mistyped crate.
-            None if under_make() || resembles_a_crate(name) => return Ok(arguments),
-            None if command == "test" => {
-                eprintln!("looking for tests named {name} in all crates; add a part to build less");
-            }
-            None => {}
+    if !has_location {
+        if let Some(part) = part_of(&name) {
+            arguments.push(part.into());
+        } else if under_make() || resembles_a_crate(&name) {
+            // This may be a mistyped crate, for which an error is better than minutes of building.
+            return Ok(arguments);
+        } else if is_test_command {
+            eprintln!("looking for tests named {name} in all crates; add a part to build less");
         }
     }
 
@@ -63,13 +44,55 @@ pub fn translate(program: &clap::Command, mut arguments: Vec<OsString>) -> Resul
     Ok(arguments)
 }
 
+/// Drops the `--` that cargo needs before the test runner's options, and accepts Go's `-run`.
+fn accept_foreign_spellings(arguments: &mut Vec<OsString>) {
+    arguments.retain(|argument| argument != "--");
+    for argument in arguments {
+        if argument == "-run" {
+            *argument = "--run".into();
+        }
+    }
+}
+
+/// A test that the command line names without `--test`.
+struct BareTest {
+    name: String,
+    /// Whether the command line also names a part, a crate or a binary in which to look for it.
+    has_location: bool,
+}
+
+/// Finds the word that is neither a part nor a crate. Fails if several tests are named.
+fn find_bare_test(program: &clap::Command, arguments: &[OsString]) -> Result<Option<BareTest>> {
+    let Some(matches) = parse_subcommand(program, arguments) else { return Ok(None) };
+    let is_given = |option| matches.try_contains_id(option).unwrap_or(false);
+
+    // `names` holds the positional arguments, in those subcommands that select tests.
+    let words = matches.try_get_many::<String>("names").ok().flatten().unwrap_or_default();
+    let (locations, tests): (Vec<String>, Vec<String>) =
+        words.cloned().partition(|word| is_part_or_crate(word));
+    let Some(name) = tests.first() else { return Ok(None) };
+    if tests.len() > 1 || is_given("test") {
+        bail!("{name} is no part or crate, and only one name of a test can be given");
+    }
+
+    let has_location = !locations.is_empty() || is_given("lab") || is_given("binary");
+    Ok(Some(BareTest { name: name.clone(), has_location }))
+}
+
+/// Makes a trial parse, because only clap knows which words are the values of options. `None` if
+/// the command line is invalid.
+fn parse_subcommand(program: &clap::Command, arguments: &[OsString]) -> Option<clap::ArgMatches> {
+    let mut matches = program.clone().try_get_matches_from(arguments).ok()?;
+    matches.remove_subcommand().map(|(_name, options)| options)
+}
+
 /// Whether a word is meant as a part, a range, a list or a crate. If cargo cannot list the crates,
 /// the command will say why.
 fn is_part_or_crate(word: &str) -> bool {
     word.chars().next().is_none_or(|first| first.is_ascii_digit())
         || word.contains([',', '-'])
         || word == Selection::LABS
-        || parts::parse("", word).is_ok()
+        || parts::is_valid(word)
         || crates().map_or(true, |crates| crates.iter().any(|name| name == word))
 }
 
@@ -88,5 +111,6 @@ fn part_of(test: &str) -> Option<&'static str> {
         None if test.trim_start_matches('^').starts_with("Test") => "all",
         None => return None,
     };
-    matches!(Selection::all(), Selection::Parts(_)).then_some(part)
+    let workspace_has_parts = matches!(Selection::all(), Selection::Parts(_));
+    workspace_has_parts.then_some(part)
 }

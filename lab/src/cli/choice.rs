@@ -1,6 +1,7 @@
 //! The options with which every command chooses its tests, such as `4c --test snapshot`.
 //!
-//! The doc comments on the fields are the text of `--help`.
+//! A *part* is a step of the course, such as 4C. The doc comments on the fields are the text of
+//! `--help`.
 
 use std::path::PathBuf;
 
@@ -23,6 +24,7 @@ pub struct PartNames {
 }
 
 impl PartNames {
+    /// The same as `--lab text`.
     pub fn named(text: &str) -> PartNames {
         PartNames { names: Vec::new(), lab: Some(text.to_owned()) }
     }
@@ -36,8 +38,9 @@ impl PartNames {
         self.text().is_empty()
     }
 
+    /// Resolves the names. Fails if one is neither a part nor a crate.
     pub fn selection(&self) -> Result<Selection> {
-        let option_in_errors = if self.names.is_empty() { "lab" } else { "" };
+        let option_in_errors = if self.names.is_empty() { "lab" } else { options::POSITIONAL };
         Selection::parse(option_in_errors, &self.text())
     }
 }

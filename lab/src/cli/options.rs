@@ -1,13 +1,21 @@
 //! Start-up and option parsing, shared by the commands of `lab` and `staff`.
+//!
+//! A program's `main` calls [`run`], which parses the command line with clap and turns the result
+//! into an exit code. Users may come through make, so messages name an option with [`typed`].
 
 use std::ffi::OsString;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use anyhow::{Result, bail};
 use clap::Parser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use runner::Backend;
+
+pub(crate) use super::spelling::{POSITIONAL, warn_unused};
+pub use super::spelling::{command, typed, under_make};
+pub use super::values::{backend, minutes, number, yes_or_no};
+
+/// The exit code of a command that is invalid or cannot be executed.
+const ERROR: u8 = 2;
 
 /// The exit code after a broken pipe, which is what a shell reports for SIGPIPE.
 const BROKEN_PIPE: u8 = 141;
@@ -35,7 +43,7 @@ pub(crate) fn run_with<C: Parser>(
         Err(error) if is_broken_pipe(&error) => ExitCode::from(BROKEN_PIPE),
         Err(error) => {
             eprintln!("{error:#}");
-            ExitCode::from(2)
+            ExitCode::from(ERROR)
         }
     }
 }
@@ -83,72 +91,6 @@ fn invalid_value_message(error: &clap::Error) -> Option<String> {
     let option = text(ContextKind::InvalidArg)?.trim_start_matches('-').split(' ').next()?;
     let reason = std::error::Error::source(error)?;
     Some(format!("{}: {reason}", typed(option, text(ContextKind::InvalidValue)?)))
-}
-
-/// Parses a whole number that is at least `min`.
-pub fn number(min: u64) -> impl Fn(&str) -> Result<u64, String> + Clone {
-    move |text| match text.parse() {
-        Ok(number) if number >= min => Ok(number),
-        _ => Err(format!("must be a whole number from {min} to {}", u64::MAX)),
-    }
-}
-
-/// Parses `sim` or `threads`.
-pub fn backend(text: &str) -> Result<Backend, &'static str> {
-    match text {
-        "sim" => Ok(Backend::Sim),
-        "threads" => Ok(Backend::Threads),
-        _ => Err("must be sim or threads"),
-    }
-}
-
-pub fn yes_or_no(text: &str) -> Result<bool, &'static str> {
-    match text {
-        "yes" => Ok(true),
-        "no" => Ok(false),
-        _ => Err("must be yes or no"),
-    }
-}
-
-/// Parses a time in minutes, such as `0.5`.
-pub fn minutes(text: &str) -> Result<Duration, &'static str> {
-    const INVALID: &str = "must be a number, not less than 0";
-    let minutes: f64 = text.parse().map_err(|_| INVALID)?;
-    Duration::try_from_secs_f64(minutes * 60.0).map_err(|_| INVALID)
-}
-
-/// Whether a make target has started this command. Messages then use the names of the Makefile.
-pub fn under_make() -> bool {
-    std::env::var_os("MAKELEVEL").is_some() && runner::has_makefile()
-}
-
-/// An option as the user typed it: `--seed abc`, or `SEED=abc` for make. An empty `option` stands
-/// for a positional argument.
-pub fn typed(option: &str, value: &str) -> String {
-    match (option, under_make()) {
-        ("", _) => value.to_owned(),
-        (_, true) => format!("{}={value}", lab_arguments::capitals(option)),
-        (_, false) => format!("--{option} {value}"),
-    }
-}
-
-/// Says that those of these options that are given have no effect, and why. This is no error,
-/// because make also takes options from the environment, where they may be for other commands.
-pub(crate) fn warn_unused(options: &[(&str, bool)], reason: &str) {
-    for (option, _) in options.iter().filter(|(_, is_given)| *is_given) {
-        eprintln!("warning: {} has no effect, because {reason}", typed(option, "…"));
-    }
-}
-
-/// A command for the user: `make replay LAB=3a …`, `cargo lab replay --lab 3a …`, or the same
-/// without `cargo` outside the workspace.
-pub fn command(make: &str, lab: &str, options: &[(&str, &str)]) -> String {
-    let start = if under_make() {
-        format!("make {make}")
-    } else {
-        format!("{} {lab}", runner::lab_program())
-    };
-    options.iter().fold(start, |command, (option, value)| command + " " + &typed(option, value))
 }
 
 /// The exit code: 0 if everything passed, otherwise 1.

@@ -2,7 +2,10 @@
 //! `hunt`, and is a failure if that command has found one.
 //!
 //! The run is stored in `last-run.json`, and that file's modification time records when the command
-//! started. Errors are ignored, because without the file `lab log` merely asks for a test.
+//! started. `lab log` compares it with the modification times of logs, to tell the current ones
+//! from those of older code.
+//!
+//! Errors are ignored, because without the file `lab log` merely asks for a test.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -53,26 +56,33 @@ impl CommandStart {
         if let Some(folder) = path.parent() {
             let _ = fs::create_dir_all(folder);
         }
-        // Writing sets the modification time. A folder that cannot be written fails elsewhere.
+        // Write the same contents again, which sets the modification time to now.
         let _ = fs::write(&path, fs::read(&path).unwrap_or_default());
         CommandStart(modified(&path))
     }
 
-    /// Remembers a run of the command. Without this file, `lab log` asks for a test.
+    /// Makes `run` the one that `lab log` shows.
     pub fn remember(&self, run: &LastRun) {
-        let Ok(json) = serde_json::to_vec(run) else { return };
-        if fs::write(path(), json).is_ok()
-            && let CommandStart(Some(begun)) = *self
-        {
-            // Writing has changed the modification time, so set it back.
-            let file = File::options().write(true).open(path());
-            let _ = file.and_then(|file| file.set_modified(begun));
+        let _ = self.write(run);
+    }
+
+    fn write(&self, run: &LastRun) -> std::io::Result<()> {
+        fs::write(path(), serde_json::to_vec(run)?)?;
+
+        // Writing has changed the modification time, so set it back.
+        if let CommandStart(Some(start)) = *self {
+            File::options().write(true).open(path())?.set_modified(start)?;
         }
+        Ok(())
     }
 }
 
-/// The last run, if there is one, and when its command began.
-pub fn read() -> (Option<LastRun>, Option<SystemTime>) {
-    let run = fs::read(path()).ok().and_then(|text| serde_json::from_slice(&text).ok());
-    (run, modified(&path()))
+/// The last run, if there is one.
+pub fn read() -> Option<LastRun> {
+    serde_json::from_slice(&fs::read(path()).ok()?).ok()
+}
+
+/// When the last command that ran tests began.
+pub fn command_start() -> Option<SystemTime> {
+    modified(&path())
 }

@@ -1,4 +1,7 @@
 //! `lab log`: the trace of a run in columns. Without a test, it is the last run.
+//!
+//! A *trace* lists the events of one simulated run. Each node gets a column, and time runs
+//! downwards. This file handles the options, and leaves the drawing to [`Columns`].
 
 use std::io::{self, BufWriter, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -11,11 +14,9 @@ use view::columns::{Columns, Layout};
 use view::trace::Records;
 
 use crate::cli::choice::TestChoice;
-use crate::inspect::last_run::{self, LastRun, modified};
-use crate::inspect::replay::{self, Replay};
-use crate::options::{typed, warn_unused};
-use crate::parts;
+use crate::inspect::find_trace::find_or_create_trace;
 
+// The values of `--topics`. They mirror `events::Topic`, and add the texts for `--help`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 enum Topic {
     /// Roles, terms and votes
@@ -89,6 +90,7 @@ const DEFAULT_TOPICS: &[Topic] =
     &[Topic::Election, Topic::Append, Topic::Snapshot, Topic::Kv, Topic::Fault];
 
 impl LogArgs {
+    /// What to print and how, with defaults for the options that are not given.
     fn layout(&self) -> Result<Layout> {
         let topics = if self.topics.is_empty() { DEFAULT_TOPICS } else { &self.topics };
         let declines_colour = self.no_color || std::env::var_os("NO_COLOR").is_some();
@@ -110,7 +112,7 @@ pub fn print_log(args: &LogArgs) -> Result<()> {
         return print_trace(path, args);
     }
 
-    let path = find_or_create_trace(args)?;
+    let path = find_or_create_trace(&args.choice, args.seed)?;
     if let Some(run_name) = path.parent().and_then(Path::file_name) {
         eprintln!("{}", run_name.display());
     }
@@ -126,15 +128,7 @@ fn print_trace(path: &Path, args: &LogArgs) -> Result<()> {
 
     let layout = args.layout()?;
     let mut columns = Columns::of(records.iter(), &layout);
-    let mut print = || -> io::Result<()> {
-        let mut out = BufWriter::new(io::stdout().lock());
-        if omitted_events > 0 {
-            writeln!(out, "(the first {omitted_events} events were left out)")?;
-        }
-        columns.print(records.iter(), &layout, &mut out)?;
-        out.flush()
-    };
-    let printed = print();
+    let printed = print_records(&mut columns, &records, omitted_events, &layout);
     if let Some(problem) = columns.problem(&layout) {
         eprintln!("warning: {problem}");
     }
@@ -143,6 +137,21 @@ fn print_trace(path: &Path, args: &LogArgs) -> Result<()> {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         other => Ok(other?),
     }
+}
+
+/// Writes `records` to stdout. The trace of a long run lacks its first `omitted_events`.
+fn print_records(
+    columns: &mut Columns,
+    records: &[Record],
+    omitted_events: u64,
+    layout: &Layout,
+) -> io::Result<()> {
+    let mut out = BufWriter::new(io::stdout().lock());
+    if omitted_events > 0 {
+        writeln!(out, "(the first {omitted_events} events were left out)")?;
+    }
+    columns.print(records.iter(), layout, &mut out)?;
+    out.flush()
 }
 
 /// Converts the value of an option to the unit of a trace.
@@ -162,99 +171,4 @@ fn width_of_terminal() -> Option<usize> {
         String::from_utf8(size).ok()?.split_whitespace().nth(1)?.parse().ok()
     };
     columns.or_else(size).filter(|width| *width > 0)
-}
-
-/// The trace of the requested run. A trace from before the last command that ran tests may belong
-/// to other code, so in that case the run is repeated.
-fn find_or_create_trace(args: &LogArgs) -> Result<PathBuf> {
-    let (last, command_start) = last_run::read();
-    let run = requested_run(args, last)?;
-    if run.is_on_threads {
-        eprintln!("warning: a run on threads has no log, so this is another run, in the simulator");
-    }
-
-    let folder = runner::runs_folder();
-    let seed = run.seed;
-    let current_traces = |test: &str| {
-        let mut found = traces(&folder, test, seed);
-        found.retain(|path| modified(path) >= command_start);
-        found
-    };
-
-    let found = current_traces(&run.test);
-    if let [path] = found.as_slice() {
-        return Ok(path.clone());
-    }
-    if !found.is_empty() {
-        let list: Vec<String> =
-            found.iter().map(|path| typed("file", &path.display().to_string())).collect();
-        bail!("there are traces of several runs:\n  {}", list.join("\n  "));
-    }
-
-    let run = replay::prepare(&Replay::of(run, &args.choice))?;
-    // The report is not part of the log. Failing runs are the ones that people want to read.
-    run.repeat(&mut io::stderr())?;
-    let newest = current_traces(run.test.name()).into_iter().max_by_key(|path| modified(path));
-    newest.with_context(|| format!("no trace of {} in {}", run.test.name(), folder.display()))
-}
-
-/// The run that the options select. What they leave open is taken from the `last` run.
-fn requested_run(args: &LogArgs, last: Option<LastRun>) -> Result<LastRun> {
-    let lab = args.choice.parts.text();
-
-    // The last run's seed and schedule apply only as long as the test is the same.
-    let run = match (&args.choice.test, last) {
-        (Some(test), Some(last)) if last.test == *test => {
-            LastRun { lab: if lab.is_empty() { last.lab } else { lab }, ..last }
-        }
-        (Some(test), _) => LastRun::new(lab, test, None),
-        (None, Some(last)) => {
-            let parts = parts::parse("", &lab).unwrap_or_default();
-            let is_in_lab =
-                lab == last.lab || parts.iter().any(|part| last.test.contains(part.filter));
-            let reason = format!("the last run is shown unless you add {}", typed("test", "name"));
-            warn_unused(&[("lab", !lab.is_empty() && !is_in_lab)], &reason);
-            last
-        }
-        (None, None) => {
-            let test = typed("test", "name");
-            let seed = typed("seed", "n");
-            let file = typed("file", "path");
-            bail!("no test has run yet: select a run with {test} {seed}, or {file}")
-        }
-    };
-
-    Ok(match args.seed {
-        // A schedule has a seed of its own.
-        Some(seed) if run.seed != Some(seed) => LastRun { seed: Some(seed), schedule: None, ..run },
-        _ => run,
-    })
-}
-
-/// The traces of the tests with exactly this name or, if there are none, of those whose names
-/// contain it.
-fn traces(folder: &Path, test: &str, seed: Option<u64>) -> Vec<PathBuf> {
-    let name = test.rsplit("::").next().unwrap_or(test);
-    let Ok(entries) = std::fs::read_dir(folder) else { return Vec::new() };
-
-    let mut exact = Vec::new();
-    let mut partial = Vec::new();
-    for entry in entries.flatten() {
-        // The folder of a run is called `<test>-<seed>`.
-        let run = entry.file_name().to_string_lossy().into_owned();
-        let Some((run_test, run_seed)) = run.rsplit_once('-') else { continue };
-        let path = entry.path().join("trace.jsonl");
-        if seed.is_some_and(|seed| run_seed != seed.to_string()) || !path.is_file() {
-            continue;
-        }
-        if run_test == name {
-            exact.push(path);
-        } else if run_test.contains(name) {
-            partial.push(path);
-        }
-    }
-
-    let mut paths = if exact.is_empty() { partial } else { exact };
-    paths.sort();
-    paths
 }

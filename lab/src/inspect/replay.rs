@@ -2,6 +2,10 @@
 //!
 //! A run is identified by its test, and by either a seed or a schedule. A schedule is a JSON file
 //! that lists the faults to inject. It has a seed of its own, and usually names its test.
+//!
+//! [`prepare`] finds and builds the test. Its process then makes the run twice and compares the two
+//! *traces* (lists of events), which shows that the run is repeatable. `lab log` and `lab figure`
+//! use the same steps to obtain a trace.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -19,6 +23,9 @@ use crate::parts::{self, PARTS};
 use crate::play::{self, former_scenes};
 use crate::test::{Output, Style};
 use crate::worker::describe_exit;
+
+/// The seed under which a trace is recorded if the user names none.
+const DEFAULT_SEED: u64 = 1;
 
 #[derive(clap::Args)]
 pub struct Replay {
@@ -78,7 +85,7 @@ pub fn replay(args: &Replay) -> Result<bool> {
 /// Repeats a run, whether it passes or not. Returns its folder.
 pub fn record_trace(args: &Replay) -> Result<PathBuf> {
     let mut run = prepare(args)?;
-    let seed = *run.seed.get_or_insert(1);
+    let seed = *run.seed.get_or_insert(DEFAULT_SEED);
     let folder = runner::folder_of(run.test.name(), &seed.to_string());
     // Remove any old trace, so that it is not mistaken for this run's if the run writes none.
     let _ = std::fs::remove_file(folder.join(view::trace::TRACE_FILE));
@@ -86,7 +93,7 @@ pub fn record_trace(args: &Replay) -> Result<PathBuf> {
     // Only the output tells whether the run has the expected hash.
     let out: &mut dyn Write =
         if run.expect.is_some() { &mut io::stderr() } else { &mut io::sink() };
-    run.execute(out)?;
+    run.run_process(out)?;
     Ok(folder)
 }
 
@@ -101,7 +108,8 @@ pub(crate) fn prepare(args: &Replay) -> Result<PreparedRun> {
     };
 
     let test = if schedule.is_some() && !choice.parts.is_empty() {
-        // The test of a scene belongs to no part, so the part only says what to build.
+        // A schedule from `lab play` names a test that belongs to no part of the labs, so the part
+        // only says what to build.
         play::find(&build, Some(name))?
     } else {
         only_match(&build.tests(Some(name))?, name)?.clone()
@@ -217,7 +225,7 @@ struct Exit {
 impl PreparedRun {
     /// Repeats the run, and writes its report to `out`. Returns whether it repeats and passes.
     pub(crate) fn repeat(&self, out: &mut dyn Write) -> Result<bool> {
-        let Exit { status, test_finished } = self.execute(out)?;
+        let Exit { status, test_finished } = self.run_process(out)?;
         let was_killed = status.code().is_none();
         if was_killed || !test_finished {
             writeln!(out, "the test process exited during the run: {}", describe_exit(status))?;
@@ -228,6 +236,7 @@ impl PreparedRun {
         Ok(status.success() && test_finished)
     }
 
+    /// The command that runs the test under this seed or schedule.
     fn command(&self) -> Command {
         let mut command = self.test.command();
         command.envs(self.seed.map(|seed| ("LAB_SEED", seed.to_string())));
@@ -236,7 +245,7 @@ impl PreparedRun {
     }
 
     /// Runs the test and writes its output to `out`, without the lines of the test runner.
-    fn execute(&self, out: &mut dyn Write) -> Result<Exit> {
+    fn run_process(&self, out: &mut dyn Write) -> Result<Exit> {
         let mut command = self.command();
         command.env("LAB_REPLAY", "1").envs(self.expect.as_ref().map(|hash| ("LAB_EXPECT", hash)));
 

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proc_macro2::TokenTree;
 
+use super::lists::{IMMUTABLE_TYPES, is_listed};
 use super::tokens::{
     follows_punct, is_punct, paths_after, plain_name, tokens_in, tokens_in_braces,
 };
-use super::{IMMUTABLE_TYPES, is_listed};
 
 /// What all files of a submission declare.
 #[derive(Default)]
@@ -25,7 +25,8 @@ pub(super) struct Declarations {
 impl Declarations {
     /// Records the declarations in the tokens of one file.
     pub(super) fn add_file(&mut self, tokens: &[TokenTree]) {
-        self.add_tokens(tokens, false);
+        let in_use = false;
+        self.add_tokens(tokens, in_use);
     }
 
     /// `in_use` says whether the tokens begin inside a `use` item, where `as` is not a cast.
@@ -71,13 +72,8 @@ impl Declarations {
         let [TokenTree::Ident(name), rest @ ..] = tokens else { return };
         let components = self.components.entry(plain_name(name)).or_default();
 
-        // The head has the generics, the fields of a tuple struct, or the target of an alias.
-        let head_end = (0..rest.len())
-            .find(|&end| is_punct(rest, end, ';') || tokens_in_braces(&rest[end]).is_some())
-            .unwrap_or(rest.len());
-        collect_type_names(&rest[..head_end], components);
-
-        let mut body = rest.get(head_end).and_then(tokens_in_braces).unwrap_or_default();
+        let (head, mut body) = split_head_and_body(rest);
+        collect_type_names(head, components);
         if keyword == "enum" {
             // Only the fields of the variants matter, not their names.
             body.retain(|token| !matches!(token, TokenTree::Ident(_)));
@@ -110,6 +106,20 @@ impl Declarations {
         }
         true
     }
+}
+
+/// Splits what follows the name of a type. The head has the generics, the fields of a tuple struct,
+/// or the target of an alias. The body is the contents of the braces, if there are any.
+fn split_head_and_body(tokens: &[TokenTree]) -> (&[TokenTree], Vec<TokenTree>) {
+    for (position, token) in tokens.iter().enumerate() {
+        if let Some(body) = tokens_in_braces(token) {
+            return (&tokens[..position], body);
+        }
+        if is_punct(tokens, position, ';') {
+            return (&tokens[..position], Vec::new());
+        }
+    }
+    (tokens, Vec::new())
 }
 
 /// Collects the names in a declaration, except for those of fields, lifetimes and attributes.

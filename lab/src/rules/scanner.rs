@@ -1,20 +1,22 @@
-//! The second pass over a submission, which checks each token against the lists of names in the
-//! parent module.
+//! The second pass over a student's submission, which checks each token against the lists of
+//! allowed and forbidden names. The first pass has collected its imports and types in
+//! [`Declarations`].
 //!
 //! Macros are not expanded. Instead, the scanner rejects the constructs with which a macro could
 //! assemble a forbidden name from harmless pieces.
 
-use proc_macro2::{Delimiter, Ident, Literal, Span, TokenStream, TokenTree};
+use proc_macro2::{Delimiter, Literal, Span, TokenStream, TokenTree};
 
 use super::declarations::Declarations;
+use super::lists::{
+    DANGEROUS_MODULES, FORBIDDEN_CRATES, FORBIDDEN_MACROS, FORBIDDEN_NAMES, RESTRICTED_MODULES,
+    rule_for_labrt_path, rule_for_std_path,
+};
 use super::tokens::{
     find_punct, follows_punct, is_path_separator, is_punct, is_word, paths_after, plain_name,
     tokens_in,
 };
-use super::{
-    DANGEROUS_MODULES, FORBIDDEN_CRATES, FORBIDDEN_MACROS, FORBIDDEN_NAMES, Finding,
-    RESTRICTED_MODULES, Rule, rule_for_labrt_path, rule_for_std_path,
-};
+use super::{Finding, Rule};
 
 /// The compiler normalises this character to a `K`, so it could disguise a name.
 const KELVIN_SIGN: char = '\u{212a}';
@@ -37,6 +39,40 @@ enum Context {
     DocComment,
 }
 
+/// An identifier or keyword, together with its surroundings.
+struct Word<'a> {
+    name: &'a str,
+    span: Span,
+    /// The list in which the word stands at `position`.
+    tokens: &'a [TokenTree],
+    position: usize,
+    /// Whether it is part of a `use` item.
+    in_use: bool,
+}
+
+impl Word<'_> {
+    fn following(&self) -> &[TokenTree] {
+        &self.tokens[self.position + 1..]
+    }
+
+    /// The paths that begin with this word, without the word itself.
+    fn paths(&self) -> Vec<Vec<String>> {
+        paths_after(self.tokens, self.position)
+    }
+
+    /// The rule under which a list forbids this word. Macros and crates have ordinary words as
+    /// names, which a variable may have too, so those count only where the syntax fits.
+    fn listed_rule(&self) -> Option<Rule> {
+        let may_be_macro = self.in_use || is_punct(self.following(), 0, '!');
+        let may_be_crate = self.in_use || is_path_separator(self.following(), 0);
+
+        let as_macro = look_up(FORBIDDEN_MACROS, self.name).filter(|_| may_be_macro);
+        let as_crate = look_up(FORBIDDEN_CRATES, self.name).filter(|_| may_be_crate);
+        look_up(FORBIDDEN_NAMES, self.name).or(as_macro).or(as_crate)
+    }
+}
+
+/// Walks through the tokens of one file, and collects its violations.
 struct Scanner<'a> {
     file: &'a str,
     declarations: &'a Declarations,
@@ -68,7 +104,8 @@ impl Scanner<'_> {
                 }
                 TokenTree::Ident(ident) => {
                     in_use |= ident == "use";
-                    self.check_name(ident, tokens, position, in_use);
+                    let name = &plain_name(ident);
+                    self.check_word(&Word { name, span: ident.span(), tokens, position, in_use });
                 }
                 TokenTree::Punct(sign) => match sign.as_char() {
                     ';' => in_use = false,
@@ -122,59 +159,41 @@ impl Scanner<'_> {
         }
     }
 
-    /// Checks `ident`, which is the token at `position`. `in_use` says whether it is part of a
-    /// `use` item. The first case that applies decides.
-    fn check_name(&mut self, ident: &Ident, tokens: &[TokenTree], position: usize, in_use: bool) {
-        let name = &*plain_name(ident);
-        let span = ident.span();
-        let rest = &tokens[position + 1..];
+    /// Checks the word itself and, if that is allowed, the paths that begin with it.
+    fn check_word(&mut self, word: &Word<'_>) {
+        if let Some(rule) = self.rule_for_word(word) {
+            self.report(word.span, rule, word.name);
+        } else if matches!(word.name, "std" | "labrt") {
+            self.check_crate_paths(word.span, word.name, &word.paths());
+        } else if self.is_imported_restricted_module(word.name) {
+            self.check_restricted_module(word);
+        }
+    }
 
-        // Macros and crates have ordinary words as names, which a variable may have too.
-        let may_be_macro = in_use || is_punct(rest, 0, '!');
-        let may_be_crate = in_use || is_path_separator(rest, 0);
-        let is_lifetime = follows_punct(tokens, position, '\'');
-
-        if name.starts_with("__") || name.contains(KELVIN_SIGN) {
-            self.report(span, Rule::Hidden, name);
-        } else if name == "static" && !is_lifetime {
-            if let Some(rule) = self.rule_for_static(rest) {
-                self.report(span, rule, name);
+    /// The rule that the word breaks by itself.
+    fn rule_for_word(&self, word: &Word<'_>) -> Option<Rule> {
+        let is_lifetime = follows_punct(word.tokens, word.position, '\'');
+        match word.name {
+            "static" if !is_lifetime => self.rule_for_static(word.following()),
+            "path" => {
+                let file_name = attribute_value(word.tokens, word.position)?;
+                may_leave_directory(file_name).then_some(Rule::Path)
             }
-        } else if name == "path"
-            && let Some(literal) = attribute_value(tokens, position)
-        {
-            if may_leave_directory(literal) {
-                self.report(span, Rule::Path, name);
-            }
-        } else if let Some(rule) = look_up(FORBIDDEN_NAMES, name) {
-            self.report(span, rule, name);
-        } else if may_be_macro && let Some(rule) = look_up(FORBIDDEN_MACROS, name) {
-            self.report(span, rule, name);
-        } else if matches!(name, "std" | "labrt") {
-            self.check_crate_paths(span, name, &paths_after(tokens, position));
-        } else if self.is_imported_restricted_module(name) {
-            self.check_restricted_module(ident, tokens, position, in_use);
-        } else if may_be_crate && let Some(rule) = look_up(FORBIDDEN_CRATES, name) {
-            self.report(span, rule, name);
+            // Crates export their internals under names such as `serde::__private`.
+            name if name.starts_with("__") || name.contains(KELVIN_SIGN) => Some(Rule::Hidden),
+            _ => word.listed_rule(),
         }
     }
 
     /// Checks the name of an imported module of `std` that is partly forbidden. On its own the name
     /// may be a variable, so it counts only if it begins a path or is renamed.
-    fn check_restricted_module(
-        &mut self,
-        module: &Ident,
-        tokens: &[TokenTree],
-        position: usize,
-        in_use: bool,
-    ) {
-        let name = &*plain_name(module);
-        let span = module.span();
-        let rest = &tokens[position + 1..];
+    fn check_restricted_module(&mut self, module: &Word<'_>) {
+        let Word { name, span, in_use, .. } = *module;
+        let rest = module.following();
 
         let is_renamed = in_use && is_word(rest, 0, "as");
         if is_path_separator(rest, 0) || is_renamed {
-            self.check_module_paths(span, name, paths_after(tokens, position));
+            self.check_module_paths(span, name, module.paths());
         }
 
         // In `process $separator Command`, a macro supplies the `::`.

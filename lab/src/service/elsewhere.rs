@@ -87,23 +87,24 @@ fn point_at_origin(dependency: &str, origin: &Origin) -> String {
         return dependency.to_owned();
     }
 
-    // The first and the last field include the braces.
-    let mut fields = Vec::new();
-    for field in dependency.split(", ") {
-        if let Some((before, rest)) = field.split_once("path = \"") {
-            let Some((path, after)) = rest.split_once('"') else { continue };
-            fields.push(match origin {
-                Origin::Git(url) => format!("{before}git = {url:?}{after}"),
-                Origin::Folder(root) => format!("{before}path = {:?}{after}", root.join(path)),
-            });
-        } else if !field.starts_with("version = ") {
-            fields.push(field.to_owned());
-        }
-    }
+    let table = dependency.trim_start_matches("{ ").trim_end_matches(" }");
+    let fields: Vec<String> = table
+        .split(", ")
+        .filter(|field| !field.starts_with("version = "))
+        .map(|field| match field.strip_prefix("path = ") {
+            Some(path) => source_field(path.trim_matches('"'), origin),
+            None => field.to_owned(),
+        })
+        .collect();
+    format!("{{ {} }}", fields.join(", "))
+}
 
-    // If the version came last, the closing brace has been dropped with it.
-    let dependency = fields.join(", ");
-    if dependency.ends_with('}') { dependency } else { dependency + " }" }
+/// The field that tells cargo where to find the crate that is at `path` within the labs.
+fn source_field(path: &str, origin: &Origin) -> String {
+    match origin {
+        Origin::Git(url) => format!("git = {url:?}"),
+        Origin::Folder(root) => format!("path = {:?}", root.join(path)),
+    }
 }
 
 /// The end of the manifest. Profiles are set at the root of a workspace, so they cannot come with

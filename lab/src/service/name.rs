@@ -32,7 +32,7 @@ pub fn check(name: &str, root: &Path, template: &Template) -> Result<()> {
          and have at most {MAX_LENGTH} characters"
     );
     ensure!(!RESERVED.split(' ').any(|word| word == name), "is reserved by Rust or cargo");
-    ensure!(parts::parse("", name).is_err(), "is a part of the labs");
+    ensure!(!parts::is_valid(name), "is a part of the labs");
     ensure!(
         !is_dependency(name, root) && !is_workspace_member(name),
         "a crate of this name already exists"

@@ -1,6 +1,7 @@
 //! Turns the template, a service of named counts, into a timed service whose counts can expire.
 //!
-//! The variant is a list of edits, so that there is only one template to maintain.
+//! `lab new-service --timed` uses this variant. It is a list of edits, so that there is only one
+//! template to maintain. Each edit quotes a piece of `services/tally`, and fails if that is gone.
 
 use anyhow::{Context as _, Result, ensure};
 
@@ -73,6 +74,7 @@ const MACHINE: &[Edit] = &[
             }
             Request::Read { name } =>",
     },
+    // The two traits are inserted before the item whose doc comment begins with these words.
     Edit {
         old: "/// The name by which",
         new: "impl Timed for Tally {
@@ -129,6 +131,7 @@ const TESTS: &[Edit] = &[
         _ => Request::Read { name },",
     },
     Edit { old: "Harness::plain", new: "Harness::timed" },
+    // The new test is inserted before the one whose name begins with these words.
     Edit {
         old: "#[test]\nfn requests_are",
         new: r#"#[test]

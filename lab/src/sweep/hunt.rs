@@ -11,24 +11,21 @@
 //! New seeds are tried in *turns*, in each of which one test has all workers.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
-use events::Format;
+use anyhow::{Result, bail};
 use runner::Cause;
-use serde::{Deserialize, Serialize};
 
 use crate::binaries::{Test, root};
 use crate::cli::choice::TestChoice;
-use crate::code;
 use crate::drive::{End, Interrupts, Listener, Outcome, Plan, drive};
 use crate::inspect::last_run::{CommandStart, LastRun};
 use crate::options::{jobs_or_cores, minutes, number};
 use crate::sweep::SILENCE_TIMEOUT;
 use crate::sweep::causes::Failure;
+use crate::sweep::known_failures::{Database, Known};
 
 #[derive(clap::Args)]
 pub struct Hunt {
@@ -56,9 +53,6 @@ impl Hunt {
     }
 }
 
-/// The number of seeds that are kept for one test and cause. More would show nothing new.
-const MAX_SEEDS_PER_CAUSE: usize = 3;
-
 /// The CPU time that a test gets in one turn, in seconds.
 const TURN_SECONDS: f64 = 10.0;
 
@@ -71,107 +65,6 @@ const MIN_SECONDS_PER_RUN: f64 = 1e-5;
 
 /// A random first seed is a multiple of this, so that two hunts are unlikely to overlap.
 const SEED_SPACING: u64 = 1_000_000;
-
-/// A line of `seeds.jsonl`: a failure that some hunt has found.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct Known {
-    #[serde(default)]
-    format: Format,
-    #[serde(flatten)]
-    failure: Failure,
-    /// The code version in which the failure was found, if git knows it.
-    found: Option<String>,
-    /// The first code version in which it passed again.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    fixed: Option<String>,
-}
-
-/// The failures in a file of JSON lines.
-struct Database {
-    path: PathBuf,
-    known: Vec<Known>,
-}
-
-impl Database {
-    /// Reads the file, or creates it if it is missing.
-    fn open(path: &Path) -> Result<Database> {
-        let name = path.display();
-        let text = match std::fs::read_to_string(path) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
-            text => text.with_context(|| format!("cannot read {name}"))?,
-        };
-
-        let mut known = Vec::new();
-        for (number, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
-            let entry = serde_json::from_str(line);
-            known.push(entry.with_context(|| format!("{name}:{}: no failure", number + 1))?);
-        }
-
-        let database = Database { path: path.to_path_buf(), known };
-        // Written once at the start, so that a problem shows now and not after an hour.
-        database.write()?;
-        Ok(database)
-    }
-
-    /// Replaces the file atomically, so that an interrupted hunt loses nothing.
-    fn write(&self) -> Result<()> {
-        let mut text = String::new();
-        for known in &self.known {
-            writeln!(text, "{}", serde_json::to_string(known)?)?;
-        }
-        let new = self.path.with_extension(format!("new-{}", std::process::id()));
-        let written = std::fs::write(&new, text).and_then(|()| std::fs::rename(&new, &self.path));
-        written.with_context(|| format!("cannot write {}", self.path.display()))
-    }
-
-    /// Adds a failure, unless there are enough with the same test and cause.
-    fn add(&mut self, failure: Failure) -> Result<()> {
-        let has_same_cause = |known: &&Known| {
-            let other = &known.failure;
-            (&other.package, &other.test) == (&failure.package, &failure.test)
-                && other.cause() == failure.cause()
-        };
-        if self.known.iter().filter(has_same_cause).count() < MAX_SEEDS_PER_CAUSE {
-            self.known.push(Known { format: Format, failure, found: code::version(), fixed: None });
-            self.write()?;
-        }
-        Ok(())
-    }
-}
-
-/// A test that competes for turns, with what its earlier turns have cost and found.
-struct Candidate {
-    test: Test,
-    next_seed: u64,
-    runs: u64,
-    cpu_s: f64,
-    causes: BTreeSet<Cause>,
-}
-
-impl Candidate {
-    fn new(test: &Test, next_seed: u64) -> Candidate {
-        Candidate { test: test.clone(), next_seed, runs: 0, cpu_s: 0.0, causes: BTreeSet::new() }
-    }
-
-    /// Estimates how many new causes of failure this test finds per CPU second. A test without
-    /// failures is treated as if it were about to fail, so every test gets a turn, and tests that
-    /// have failed in several ways get more.
-    fn expected_yield(&self) -> f64 {
-        (1.0 + self.causes.len() as f64) / self.cpu_s.max(MIN_CPU_SECONDS)
-    }
-
-    /// Takes the seeds for one turn, which include at least two for each of `jobs` workers.
-    fn take_seeds(&mut self, jobs: usize) -> Range<u64> {
-        let mut count = 2 * jobs as u64;
-        if self.runs > 0 {
-            let seconds_per_run = (self.cpu_s / self.runs as f64).max(MIN_SECONDS_PER_RUN);
-            count = count.max((TURN_SECONDS / seconds_per_run) as u64).min(MAX_SEEDS_PER_TURN);
-        }
-        let first = self.next_seed;
-        self.next_seed = first.saturating_add(count);
-        first..self.next_seed
-    }
-}
 
 /// Runs the known failures and then new seeds. Returns whether everything passed.
 pub fn hunt(args: &Hunt) -> Result<bool> {
@@ -223,8 +116,8 @@ struct Search {
 impl Search {
     /// Runs each known failure of these `tests` again, and marks those that pass now as fixed.
     fn repeat_known_failures(&mut self, database: &mut Database, tests: &[Test]) -> Result<End> {
-        for index in 0..database.known.len() {
-            let Known { failure, fixed, .. } = &database.known[index];
+        let entries = database.entries().to_vec();
+        for (index, Known { failure, fixed, .. }) in entries.iter().enumerate() {
             let test = tests
                 .iter()
                 .find(|test| test.package == failure.package && test.name() == failure.test);
@@ -242,9 +135,7 @@ impl Search {
                 (None, Some(_)) => {}
                 (None, None) => {
                     println!("fixed: {}", failure.line());
-                    database.known[index].fixed =
-                        Some(code::version().unwrap_or_else(|| "?".to_owned()));
-                    database.write()?;
+                    database.mark_fixed(index)?;
                 }
             }
         }
@@ -258,22 +149,20 @@ impl Search {
         mut candidates: Vec<Candidate>,
     ) -> Result<End> {
         loop {
-            let best = candidates
-                .iter_mut()
-                .enumerate()
-                .max_by(|(_, a), (_, b)| a.expected_yield().total_cmp(&b.expected_yield()));
-            let Some((index, candidate)) = best else { bail!("none of the tests takes seeds") };
+            let Some(index) = most_promising(&candidates) else {
+                bail!("none of the tests takes seeds")
+            };
+            let candidate = &mut candidates[index];
 
             let seeds = candidate.take_seeds(self.jobs);
             let turn_start = labrt::now();
             let (turn, end) = self.run_turn(&candidate.test, seeds)?;
-            candidate.runs += turn.runs;
-            // A run that crashed its process reports no CPU time.
-            candidate.cpu_s += turn.cpu_s.max(turn_start.elapsed().as_secs_f64());
+            candidate.charge(&turn, turn_start.elapsed());
             self.count(&turn);
 
             for failure in turn.failures {
-                if candidate.causes.insert(failure.cause()) {
+                let is_new_cause = candidate.causes.insert(failure.cause());
+                if is_new_cause {
                     println!("FAIL {}", failure.line());
                 }
                 database.add(failure)?;
@@ -282,13 +171,14 @@ impl Search {
             if end != End::Complete {
                 return Ok(end);
             }
-            // A test that reports no runs is not a lab test.
+            // An ordinary test takes no seeds and reports no runs, so it gets no further turn.
             if turn.runs == 0 {
                 candidates.remove(index);
             }
         }
     }
 
+    /// Runs `test` under `seeds` on all workers, for at most the time that the hunt has left.
     fn run_turn(&self, test: &Test, seeds: Range<u64>) -> Result<(Turn, End)> {
         let plan = Plan {
             tests: std::slice::from_ref(test),
@@ -313,6 +203,54 @@ impl Search {
         self.failed += turn.failures.len();
         self.runs += turn.runs;
     }
+}
+
+/// A test that competes for turns, with what its earlier turns have cost and found.
+struct Candidate {
+    test: Test,
+    next_seed: u64,
+    runs: u64,
+    cpu_s: f64,
+    /// The different ways in which the test has failed.
+    causes: BTreeSet<Cause>,
+}
+
+impl Candidate {
+    fn new(test: &Test, next_seed: u64) -> Candidate {
+        Candidate { test: test.clone(), next_seed, runs: 0, cpu_s: 0.0, causes: BTreeSet::new() }
+    }
+
+    /// Estimates how many new causes of failure this test finds per CPU second. A test without
+    /// failures is treated as if it were about to fail, so every test gets a turn, and tests that
+    /// have failed in several ways get more.
+    fn expected_yield(&self) -> f64 {
+        (1.0 + self.causes.len() as f64) / self.cpu_s.max(MIN_CPU_SECONDS)
+    }
+
+    /// Takes the seeds for one turn, which include at least two for each of `jobs` workers.
+    fn take_seeds(&mut self, jobs: usize) -> Range<u64> {
+        let mut count = 2 * jobs as u64;
+        if self.runs > 0 {
+            let seconds_per_run = (self.cpu_s / self.runs as f64).max(MIN_SECONDS_PER_RUN);
+            count = count.max((TURN_SECONDS / seconds_per_run) as u64).min(MAX_SEEDS_PER_TURN);
+        }
+        let first = self.next_seed;
+        self.next_seed = first.saturating_add(count);
+        first..self.next_seed
+    }
+
+    /// Adds the cost of a turn. It counts as at least its `wall_time`, because a run that crashes
+    /// its process reports no CPU time.
+    fn charge(&mut self, turn: &Turn, wall_time: Duration) {
+        self.runs += turn.runs;
+        self.cpu_s += turn.cpu_s.max(wall_time.as_secs_f64());
+    }
+}
+
+/// The index of the candidate with the highest expected yield.
+fn most_promising(candidates: &[Candidate]) -> Option<usize> {
+    let yields = candidates.iter().map(Candidate::expected_yield).enumerate();
+    yields.max_by(|(_, a), (_, b)| a.total_cmp(b)).map(|(index, _)| index)
 }
 
 /// Collects the runs of one turn.

@@ -1,10 +1,14 @@
 //! `lab merge`: combines the reports of several sweeps, or of the slices of one, into a verdict.
+//!
+//! A *sweep* runs tests under a range of seeds, and a *slice* is one machine's share of that range.
+//! A combined pass rate means something only if all reports come from the same build and no run is
+//! counted twice, so anything else is refused.
 
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result, bail};
 
-use super::report::{Report, ReportFile};
+use super::report::{Report, ReportFile, TestReport};
 use super::slices::{self, Reports};
 
 /// Merges the reports in these files or in one directory, prints the result and writes it to
@@ -19,10 +23,118 @@ pub fn merge(paths: &[PathBuf], json: Option<&Path>) -> Result<bool> {
 
     print!("{}", merged.text());
     if !missing.is_empty() {
-        println!("MISSING: part {}", slices::describe(&missing));
+        println!("MISSING: part {}", slices::format_numbers(&missing));
     }
     if let Some(path) = json {
         merged.write(path)?;
     }
     Ok(merged.is_pass() && missing.is_empty())
+}
+
+impl Report {
+    /// Adds up the reports of sweeps that have run the same build under different seeds or tests.
+    fn merge(files: &[ReportFile]) -> Result<Report> {
+        let Some(first) = files.first() else { bail!("which reports?") };
+        let mut sum = Report { part: None, ..first.report.clone() };
+
+        for (position, file) in files.iter().enumerate().skip(1) {
+            first.check_same_build(file)?;
+            for earlier in &files[..position] {
+                earlier.check_disjoint(file)?;
+            }
+            sum.add(file.report.clone());
+            sum.check().with_context(|| format!("the sum with {} is inconsistent", file.name))?;
+        }
+        Ok(sum)
+    }
+
+    /// Adds the runs of `other`, which must not be in this report yet.
+    fn add(&mut self, other: Report) {
+        self.complete &= other.complete;
+        if self.scope != other.scope {
+            self.scope = None;
+        }
+        self.wall_s += other.wall_s;
+
+        for added in other.tests {
+            match self.tests.iter_mut().find(|total| same_test(total, &added)) {
+                Some(total) => total.add(added),
+                None => self.tests.push(added),
+            }
+        }
+
+        for (name, count) in other.marks {
+            let sum = self.marks.entry(name).or_default();
+            *sum = sum.saturating_add(count);
+        }
+        self.failures.extend(other.failures);
+        self.sort_failures();
+    }
+}
+
+impl ReportFile {
+    /// Checks that both sweeps have tested the same code in the same way.
+    fn check_same_build(&self, other: &ReportFile) -> Result<()> {
+        let (left, right) = (&self.report, &other.report);
+        let (setting, left_value, right_value) = if left.code != right.code {
+            ("code", code_version(left), code_version(right))
+        } else if left.backend != right.backend {
+            ("back end", left.backend.as_str(), right.backend.as_str())
+        } else if left.profile != right.profile {
+            ("profile", left.profile.as_str(), right.profile.as_str())
+        } else {
+            return Ok(());
+        };
+
+        let names = format!("{} and {}", self.name, other.name);
+        bail!("{names} cannot be merged: {setting} {left_value} and {setting} {right_value}")
+    }
+
+    /// Checks that no run is in both reports.
+    fn check_disjoint(&self, other: &ReportFile) -> Result<()> {
+        for test in &self.report.tests {
+            let counterpart = other.report.tests.iter().find(|other| same_test(test, other));
+            if let Some((first, last)) = counterpart.and_then(|other| test.overlap(other)) {
+                bail!(
+                    "{} and {} overlap: both have {} under seeds {first} to {last}",
+                    self.name,
+                    other.name,
+                    test.test
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+impl TestReport {
+    /// Adds the results of the same test under other seeds.
+    fn add(&mut self, other: TestReport) {
+        self.runs = self.runs.saturating_add(other.runs);
+        self.passed = self.passed.saturating_add(other.passed);
+        self.rpcs = self.rpcs.saturating_add(other.rpcs);
+        self.ops = self.ops.saturating_add(other.ops);
+        self.virtual_s += other.virtual_s;
+        self.cpu_s += other.cpu_s;
+        self.add_seeds(other.seeds);
+    }
+
+    /// The first range of seeds that both reports contain.
+    fn overlap(&self, other: &TestReport) -> Option<(u64, u64)> {
+        self.seeds.iter().find_map(|&(own_first, own_last)| {
+            other
+                .seeds
+                .iter()
+                .map(|&(first, last)| (first.max(own_first), last.min(own_last)))
+                .find(|(first, last)| first <= last)
+        })
+    }
+}
+
+fn same_test(a: &TestReport, b: &TestReport) -> bool {
+    (&a.package, &a.test) == (&b.package, &b.test)
+}
+
+fn code_version(report: &Report) -> &str {
+    report.code.as_deref().unwrap_or("unknown")
 }

@@ -1,5 +1,8 @@
 //! A sweep in parts: each part is one file in a folder, which several machines can share.
 //!
+//! A *part* is a [`SeedSlice`], one share of the seeds. Its file, such as `part-03-of-16.json`,
+//! holds the [`Report`] of its runs.
+//!
 //! A file is written under another name and then renamed, so it is complete or absent. Any
 //! scheduler can therefore start a part again, or start it twice.
 
@@ -23,7 +26,7 @@ impl Folder {
     pub fn open(path: &Path, part_count: u64) -> Result<Folder> {
         let name = path.display();
         fs::create_dir_all(path).with_context(|| format!("cannot create {name}"))?;
-        let tried = new_file(path, ".trial").and_then(fs::remove_file);
+        let tried = create_unique_file(path, ".trial").and_then(fs::remove_file);
         tried.with_context(|| format!("cannot write in {name}"))?;
         Ok(Folder { path: path.to_path_buf(), part_count })
     }
@@ -62,19 +65,31 @@ impl Folder {
         Ok(found.complete && is_same_code && is_same_setup)
     }
 
+    /// Those of the parts with these `numbers` that are not [finished](Folder::is_finished).
+    pub fn unfinished(&self, numbers: &[u64], expected: &Report) -> Result<Vec<u64>> {
+        let mut unfinished = Vec::new();
+        for &number in numbers {
+            if !self.is_finished(number, expected)? {
+                unfinished.push(number);
+            }
+        }
+        Ok(unfinished)
+    }
+
     /// Writes the report of a part atomically.
     pub fn write(&self, number: u64, report: &Report) -> Result<()> {
         let path = self.file(number);
         let failed = || format!("cannot write {}", path.display());
-        let new = new_file(&self.path, &format!(".part-{number}")).with_context(failed)?;
-        report.write(&new)?;
-        fs::rename(&new, &path).with_context(failed)
+        let temporary =
+            create_unique_file(&self.path, &format!(".part-{number}")).with_context(failed)?;
+        report.write(&temporary)?;
+        fs::rename(&temporary, &path).with_context(failed)
     }
 }
 
 /// Creates an empty file that no other process uses, with a name made of `stem` and a number. A
 /// process id would not be unique, because all containers of a sweep may have the same one.
-fn new_file(folder: &Path, stem: &str) -> io::Result<PathBuf> {
+fn create_unique_file(folder: &Path, stem: &str) -> io::Result<PathBuf> {
     let mut number = 0;
     loop {
         let path = folder.join(format!("{stem}-{number}"));
@@ -130,23 +145,17 @@ fn part_files(folder: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// The numbers of parts, with ranges: `3, 7 to 9 of 16`.
-pub fn describe(parts: &[SeedSlice]) -> String {
-    let mut ranges: Vec<(u64, u64)> = Vec::new();
-    for part in parts {
-        match ranges.last_mut() {
-            Some((_, last)) if *last + 1 == part.number => *last = part.number,
-            _ => ranges.push((part.number, part.number)),
+pub fn format_numbers(parts: &[SeedSlice]) -> String {
+    let mut items = Vec::new();
+    for consecutive in parts.chunk_by(|part, next| part.number + 1 == next.number) {
+        match consecutive {
+            [first, _, .., last] => items.push(format!("{} to {}", first.number, last.number)),
+            one_or_two => items.extend(one_or_two.iter().map(|part| part.number.to_string())),
         }
     }
 
-    let name = |(first, last): &(u64, u64)| match last - first {
-        0 => first.to_string(),
-        1 => format!("{first}, {last}"),
-        _ => format!("{first} to {last}"),
-    };
-    let names: Vec<String> = ranges.iter().map(name).collect();
-    let of = parts.first().map_or(0, |part| part.of);
-    format!("{} of {of}", names.join(", "))
+    let part_count = parts.first().map_or(0, |part| part.of);
+    format!("{} of {part_count}", items.join(", "))
 }
 
 #[cfg(test)]
@@ -158,8 +167,8 @@ mod tests {
     fn two_machines_never_write_the_same_new_file() {
         let temporary = tempfile::tempdir().unwrap();
         let folder = temporary.path();
-        let one = new_file(folder, ".part-1").unwrap();
-        let other = new_file(folder, ".part-1").unwrap();
+        let one = create_unique_file(folder, ".part-1").unwrap();
+        let other = create_unique_file(folder, ".part-1").unwrap();
         assert_ne!(one, other);
     }
 }

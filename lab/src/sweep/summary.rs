@@ -1,9 +1,10 @@
 //! Formats the report of a sweep for people.
 //!
-//! Writing to a string cannot fail, so the results of `write!` are ignored throughout.
+//! A *sweep* runs tests under many seeds. A *mark* is a coverage point: a place in the code that a
+//! good set of runs should reach.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 
 use runner::some_of;
 
@@ -21,25 +22,29 @@ impl Report {
     /// for each test; the total.
     pub fn text(&self) -> String {
         let mut text = String::new();
-        self.write_causes(&mut text);
-        if !text.is_empty() {
-            text.push('\n');
-        }
-        self.write_tests(&mut text);
-        if !self.marks.is_empty() {
-            self.write_marks(&mut text);
-        }
-        self.write_verdict(&mut text);
-        self.write_cost(&mut text);
+        self.write_summary(&mut text).expect("writing to a string cannot fail");
         text
     }
 
-    fn write_causes(&self, text: &mut String) {
+    fn write_summary(&self, text: &mut String) -> fmt::Result {
+        if !self.failures.is_empty() {
+            self.write_causes(text)?;
+            writeln!(text)?;
+        }
+        self.write_tests(text)?;
+        if !self.marks.is_empty() {
+            self.write_marks(text)?;
+        }
+        self.write_verdict(text)?;
+        self.write_cost(text)
+    }
+
+    fn write_causes(&self, text: &mut String) -> fmt::Result {
         for (cause, failures) in by_cause(&self.failures) {
-            let _ = writeln!(text, "\n{} × {cause}", failures.len());
+            writeln!(text, "\n{} × {cause}", failures.len())?;
             let first = failures[0];
             if !first.what.is_empty() {
-                let _ = writeln!(text, "    such as: {}", first.what);
+                writeln!(text, "    such as: {}", first.what)?;
             }
 
             let mut by_test: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
@@ -47,32 +52,32 @@ impl Report {
                 by_test.entry(&failure.test).or_default().push(failure.seed);
             }
             for (test, seeds) in by_test {
-                let _ = writeln!(text, "    {test}: {}", some_of(&seeds));
+                writeln!(text, "    {test}: {}", some_of(&seeds))?;
             }
 
             for line in &first.detail {
-                let _ = writeln!(text, "    | {line}");
+                writeln!(text, "    | {line}")?;
             }
-            let _ = writeln!(text, "    {}", self.replay_command(first));
+            writeln!(text, "    {}", self.replay_command(first))?;
         }
+        Ok(())
     }
 
-    fn write_tests(&self, text: &mut String) {
+    fn write_tests(&self, text: &mut String) -> fmt::Result {
         let width = self.tests.iter().map(|test| test.test.len()).max().unwrap_or(0);
         for test in &self.tests {
-            let _ = write!(text, "{:width$}  {:>6} runs", test.test, test.runs);
+            write!(text, "{:width$}  {:>6} runs", test.test, test.runs)?;
             match test.runs - test.passed {
                 0 => text.push_str(", all passed"),
-                failed => {
-                    let _ = write!(text, ", {failed} FAILED");
-                }
+                failed => write!(text, ", {failed} FAILED")?,
             }
-            let _ = writeln!(text, "; {} RPCs, {:.1} s virtual", test.rpcs, test.virtual_s);
+            writeln!(text, "; {} RPCs, {:.1} s virtual", test.rpcs, test.virtual_s)?;
         }
+        Ok(())
     }
 
     /// Writes how many coverage points were reached, and names some of the others.
-    fn write_marks(&self, text: &mut String) {
+    fn write_marks(&self, text: &mut String) -> fmt::Result {
         let unreached: Vec<&str> = self
             .marks
             .iter()
@@ -81,56 +86,58 @@ impl Report {
             .collect();
         let all = self.marks.len();
         let reached = all - unreached.len();
-        let _ = writeln!(
+        writeln!(
             text,
             "{reached} of {all} coverage points reached{}",
             if unreached.is_empty() { "" } else { "; never reached:" }
-        );
+        )?;
 
         for name in unreached.iter().take(SHOWN_MARKS) {
-            let _ = writeln!(text, "    {name}");
+            writeln!(text, "    {name}")?;
         }
-        if let Some(more @ 1..) = unreached.len().checked_sub(SHOWN_MARKS) {
-            let _ = writeln!(text, "    and {more} more: {} lists all", typed("json", "FILE"));
+        let more = unreached.len().saturating_sub(SHOWN_MARKS);
+        if more > 0 {
+            writeln!(text, "    and {more} more: {} lists all", typed("json", "FILE"))?;
         }
+        Ok(())
     }
 
     /// Writes `PASS` or `FAIL`, and the pass rate with its confidence interval.
-    fn write_verdict(&self, text: &mut String) {
+    fn write_verdict(&self, text: &mut String) -> fmt::Result {
         let runs = self.runs();
         let passed = self.passed();
         let (low, high) = wilson(passed, runs);
         let rate = if runs == 0 { 0.0 } else { passed as f64 / runs as f64 };
 
-        let _ = write!(
+        write!(
             text,
             "{}: {passed} of {runs} runs passed: {:.3} % (95 % confidence: {:.3} % to {:.3} %)",
             if self.is_pass() { "PASS" } else { "FAIL" },
             rate * 100.0,
             low * 100.0,
             high * 100.0
-        );
+        )?;
         if !self.complete {
             text.push_str("; ended before all seeds were run");
         }
-        text.push('\n');
+        writeln!(text)
     }
 
     /// Writes how much work the runs have done, and how long they took.
-    fn write_cost(&self, text: &mut String) {
+    fn write_cost(&self, text: &mut String) -> fmt::Result {
         let sum = |field: fn(&TestReport) -> f64| self.tests.iter().map(field).sum::<f64>();
         let rpcs = sum(|test| test.rpcs as f64);
         let cpu_s = sum(|test| test.cpu_s);
-        let _ = write!(
+        write!(
             text,
             "{rpcs:.0} RPCs, {:.0} s virtual, {:.1} s wall",
             sum(|test| test.virtual_s),
             self.wall_s
-        );
+        )?;
         if cpu_s > 0.0 {
-            let _ = write!(text, "; {:.0} RPCs per CPU second", rpcs / cpu_s);
+            write!(text, "; {:.0} RPCs per CPU second", rpcs / cpu_s)?;
         }
-        text.push('\n');
+        writeln!(text)
     }
 
     /// The command that repeats a failure. A run on threads has no seed, so it can only be tried

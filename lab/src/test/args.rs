@@ -68,15 +68,15 @@ pub struct TestArgs {
 }
 
 impl TestArgs {
-    /// The same request with a part or a test in place of `--run`. Go's other options, such as
-    /// `-v`, have no effect.
+    /// Translates `--run`, which holds options of `go test`, into our own options: `-run 3A`
+    /// selects a part, and `-run TestBasic4B` a test. Others, such as `-v`, only get a warning.
     pub(super) fn with_run_applied(&self) -> TestArgs {
         let run = self.run.as_deref().unwrap_or_default().replace(['"', '\''], "");
         let (name, unused) = course::parse_run(&run);
 
         let mut args = self.clone();
         if let Some(name) = name {
-            if parts::parse("", name).is_ok() {
+            if parts::is_valid(name) {
                 args.parts = PartNames::named(name);
             } else {
                 warn_unused(&[("run", self.filter.is_some())], "another test is selected");
@@ -121,18 +121,18 @@ impl TestArgs {
 
     /// Passes the options on to a test process.
     pub(super) fn set_variables(&self, command: &mut Command, settings: &Settings) {
-        let number = |value: Option<u64>| value.map(|value| value.to_string());
-        let path =
+        let decimal = |value: Option<u64>| value.map(|value| value.to_string());
+        let absolute_path =
             |path: &Option<PathBuf>| path.as_ref().map(|path| absolute(path).display().to_string());
 
         let variables = [
-            ("LAB_REPEAT", Some(self.repeat())),
-            ("LAB_SEED", number(self.seed)),
-            ("LAB_SEEDS", number(self.seeds)),
+            ("LAB_REPEAT", Some(self.repeat_command())),
+            ("LAB_SEED", decimal(self.seed)),
+            ("LAB_SEEDS", decimal(self.seeds)),
             ("LAB_BACKEND", self.backend.map(|backend| backend.to_string())),
-            ("LAB_SUMMARY", path(&settings.summary)),
-            ("LAB_HISTORY", path(&settings.history)),
-            ("LAB_SCHEDULE", path(&settings.input)),
+            ("LAB_SUMMARY", absolute_path(&settings.summary)),
+            ("LAB_HISTORY", absolute_path(&settings.history)),
+            ("LAB_SCHEDULE", absolute_path(&settings.input)),
             // Some tests start cargo themselves, and should reuse the crates of this build.
             ("LAB_BUILD", self.is_workspace().then(|| "workspace".to_owned())),
         ];
@@ -144,14 +144,16 @@ impl TestArgs {
         share_runs_folder(command);
     }
 
-    /// The command that repeats a failure; see [`Settings::repeat`].
-    fn repeat(&self) -> String {
+    /// The command that repeats a failure; see [`Settings::repeat`]. The test process fills in the
+    /// placeholders `{test}` and `{seed}`.
+    fn repeat_command(&self) -> String {
         let parts = self.parts.text();
-        let make = if parts.is_empty() { "test".to_owned() } else { format!("test-{parts}") };
-        let how = match self.backend {
+        let make_target =
+            if parts.is_empty() { "test".to_owned() } else { format!("test-{parts}") };
+        let which_run = match self.backend {
             Some(Backend::Threads) => ("backend", "threads"),
             _ => ("seed", "{seed}"),
         };
-        command(&make, format!("test {parts}").trim_end(), &[("test", "{test}"), how])
+        command(&make_target, format!("test {parts}").trim_end(), &[("test", "{test}"), which_run])
     }
 }

@@ -1,11 +1,8 @@
-//! Selects lab tests like the course's Makefile, and arranges their results like its output.
+//! Lets `lab test` select tests as the Makefile of MIT's course does, so that a command from the
+//! course's pages, such as `make RUN="-run 3A" raft1`, works here too.
 //!
-//! Tests run concurrently, and finish in any order. The course's own tests are printed first, in
-//! the course's order and with its lines. Ours follow under a heading, with one line each. A
-//! failure does not wait for its turn: it is announced immediately, and explained at the end.
-
-use std::collections::{BTreeMap, VecDeque};
-use std::fmt::Write as _;
+//! The course is written in Go, so `RUN` holds options of `go test`. The file `course.txt` lists
+//! those of our tests that the course has too.
 
 use crate::binaries::Test;
 
@@ -40,6 +37,14 @@ impl Suite {
 /// Splits the options of `go test` into the name that they select, and the other words. Without
 /// `-run`, the name is the last word that is neither an option nor the value of one.
 pub(super) fn parse_run(options: &str) -> (Option<&str>, Vec<&str>) {
+    let mut words = split_words(options);
+    let name = position_of_name(&words).map(|position| words.remove(position));
+    words.retain(|word| *word != "-run");
+    (name, words)
+}
+
+/// Splits at white space, and treats `-run=NAME` as `-run NAME`.
+fn split_words(options: &str) -> Vec<&str> {
     let mut words = Vec::new();
     for word in options.split_whitespace() {
         match word.strip_prefix("-run=") {
@@ -47,22 +52,22 @@ pub(super) fn parse_run(options: &str) -> (Option<&str>, Vec<&str>) {
             None => words.push(word),
         }
     }
+    words
+}
 
+/// The position of the word that selects tests, as described at [`parse_run`].
+fn position_of_name(words: &[&str]) -> Option<usize> {
     let word_before = |position: usize| words[..position].last().copied().unwrap_or_default();
     let candidates: Vec<usize> = (0..words.len())
         .filter(|&position| !words[position].starts_with('-'))
         .filter(|&position| !GO_OPTIONS_WITH_VALUE.contains(&word_before(position)))
         .collect();
     let after_run = candidates.iter().rfind(|&&position| word_before(position) == "-run");
-    let name_position = after_run.or(candidates.last()).copied();
-
-    let name = name_position.map(|position| words.remove(position));
-    words.retain(|word| *word != "-run");
-    (name, words)
+    after_run.or(candidates.last()).copied()
 }
 
 /// The names of the course's tests, in the course's order.
-fn course_tests() -> impl Iterator<Item = &'static str> {
+pub(super) fn course_tests() -> impl Iterator<Item = &'static str> {
     include_str!("course.txt").lines().filter(|line| !line.starts_with('#') && !line.is_empty())
 }
 
@@ -71,88 +76,12 @@ pub(crate) fn position(name: &str) -> Option<usize> {
     course_tests().position(|known| known == name)
 }
 
-/// What a test has printed, if it has not failed.
-#[derive(Default)]
-pub(super) struct Printed {
-    /// The lines from `=== RUN` on.
-    pub(super) lines: Vec<String>,
-    pub(super) has_skipped: bool,
-}
-
-impl Printed {
-    fn in_full(&self) -> String {
-        self.lines.iter().map(|line| format!("{line}\n")).collect()
-    }
-}
-
-/// Holds results back until it is their turn in the course's order.
-pub(super) struct Order {
-    /// The course's tests that are still to be printed.
-    waiting: VecDeque<&'static str>,
-    /// The output of the tests that have ended and were not printed yet, by name.
-    ended: BTreeMap<String, Printed>,
-    is_verbose: bool,
-}
-
-impl Order {
-    /// The order of these tests. `None` if the course has none of them.
-    pub(super) fn of(names: &[&str], is_verbose: bool) -> Option<Order> {
-        let waiting: VecDeque<&str> = course_tests().filter(|name| names.contains(name)).collect();
-        (!waiting.is_empty()).then(|| Order { waiting, ended: BTreeMap::new(), is_verbose })
-    }
-
-    /// Records the end of a test. Returns the lines that can be printed now.
-    pub(super) fn add(&mut self, name: &str, printed: Printed) -> String {
-        self.ended.insert(name.to_owned(), printed);
-        let mut text = String::new();
-        while let Some(next) = self.waiting.front().and_then(|name| self.ended.remove(*name)) {
-            self.waiting.pop_front();
-            text += &next.in_full();
-        }
-        text
-    }
-
-    /// The remaining lines, once all processes have exited.
-    pub(super) fn finish(mut self) -> String {
-        // If a process has crashed, some of its tests have never ended.
-        let mut text = String::new();
-        for name in &self.waiting {
-            if let Some(printed) = self.ended.remove(*name) {
-                text += &printed.in_full();
-            }
-        }
-
-        // A test without lines has failed, and is reported elsewhere.
-        self.ended.retain(|_, printed| !printed.lines.is_empty());
-        if self.ended.is_empty() {
-            return text;
-        }
-
-        text += "\nTests that the course does not have:\n";
-        for (name, printed) in &self.ended {
-            if self.is_verbose {
-                text += &printed.in_full();
-                continue;
-            }
-            let verdict = if printed.has_skipped { "skip" } else { "ok  " };
-            let _ = writeln!(text, "  {verdict} {name}"); // writing to a string cannot fail
-            let warnings = printed.lines.iter().filter(|line| line.contains("warning"));
-            text.extend(warnings.map(|line| format!("    {}\n", line.trim())));
-        }
-        text + "\n"
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs;
     use std::path::PathBuf;
 
     use super::*;
-
-    fn printed(lines: &[&str]) -> Printed {
-        Printed { lines: lines.iter().map(|line| (*line).to_owned()).collect(), has_skipped: false }
-    }
 
     #[test]
     fn the_values_of_gos_other_options_select_nothing() {
@@ -182,21 +111,8 @@ mod tests {
         assert_eq!(narrowed(Suite::Kvraft1, [("rsm", "a_4a"), ("rsm", "b_4a")]), "a_4a b_4a");
     }
 
-    #[test]
-    fn the_courses_tests_come_first_and_in_its_order() {
-        let names = ["re_election_3a", "ours_3a", "many_elections_3a", "initial_election_3a"];
-        let mut order = Order::of(&names, false).unwrap();
-        assert_eq!(order.add("ours_3a", printed(&["RUN", "  warning: slow", "Passed"])), "");
-        assert_eq!(order.add("failed_3a", printed(&[])), "");
-        assert_eq!(order.add("many_elections_3a", printed(&["third"])), "");
-        assert_eq!(order.add("initial_election_3a", printed(&["first"])), "first\n");
-        let ours = "\nTests that the course does not have:\n  ok   ours_3a\n    warning: slow\n\n";
-        assert_eq!(order.finish(), format!("third\n{ours}"));
-        assert!(Order::of(&["ours_3a"], false).is_none());
-    }
-
-    #[test]
-    fn each_listed_test_exists() {
+    /// The text of all files below the `tests` folders of the labs' packages.
+    fn sources_of_lab_tests() -> String {
         let root = crate::binaries::workspace().unwrap();
         let packages = crate::parts::PARTS.iter().flat_map(|part| part.packages);
         let mut pending: Vec<PathBuf> =
@@ -209,9 +125,14 @@ mod tests {
                 Err(_) => sources += &fs::read_to_string(path).unwrap_or_default(),
             }
         }
+        sources
+    }
 
+    #[test]
+    fn each_listed_test_exists() {
+        let sources = sources_of_lab_tests();
         let words: Vec<&str> = sources.split([' ', '(', ',', ':', '\n']).collect();
         let missing: Vec<&str> = course_tests().filter(|name| !words.contains(name)).collect();
-        assert_eq!(missing, [""; 0]);
+        assert!(missing.is_empty(), "{missing:?}");
     }
 }

@@ -11,12 +11,22 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use labrt::{Mutex, oneshot};
 
-use super::course::Order;
-use super::output::{Output, Stuck, Style};
+use super::order::Order;
+use super::output::{Output, Style};
+use super::results::Stuck;
 use super::summary::Totals;
+use crate::binaries::test_name;
 use crate::progress::StatusLine;
 
 const PROCESSES_AT_A_TIME: usize = 3;
+
+/// Runs the program that follows it, and prints the stacks of all threads when one overflows or the
+/// process exits. A task in an endless loop is still running then.
+const DEBUGGER: &str = if cfg!(target_os = "macos") {
+    "lldb --batch -o 'b exit' -o run -o 'bt all' -k 'thread backtrace -c 12' --"
+} else {
+    "gdb -batch -ex 'catch syscall exit_group' -ex run -ex 'thread apply all bt 12' --args"
+};
 
 /// The test processes of one crate, or of the documentation.
 pub struct Job {
@@ -43,10 +53,10 @@ impl Process {
     ) -> Result<Totals> {
         let mut output = Output::new(self.tests.iter().map(String::as_str).collect(), style);
         output.order = order;
-        output.run(&mut self.command, out)?;
+        let status = output.run(&mut self.command, out)?;
 
-        let backtrace = output.stuck().map(|stuck| self.backtrace_command(&stuck));
-        Ok(Totals { backtrace, ..output.into_totals(&self.name) })
+        let backtrace = output.results.stuck(status).map(|stuck| self.backtrace_command(&stuck));
+        Ok(Totals { backtrace, ..output.into_totals(&self.name, status) })
     }
 
     /// The variables that choose the seeds of this process, as the start of a shell command.
@@ -58,24 +68,19 @@ impl Process {
             .collect()
     }
 
-    /// A shell command that runs these tests in a debugger, and prints the stacks of all threads
-    /// when one overflows or the process exits. A task in an endless loop is still running then.
+    /// A shell command with which the user can see where these tests loop or crash.
     fn backtrace_command(&self, stuck: &Stuck<'_>) -> String {
         let seeds = match stuck.seed {
             Some(seed) => format!("LAB_SEED={seed} "),
             None => self.seed_assignments(),
         };
-        let debugger = if cfg!(target_os = "macos") {
-            "lldb --batch -o 'b exit' -o run -o 'bt all' -k 'thread backtrace -c 12' --"
-        } else {
-            "gdb -batch -ex 'catch syscall exit_group' -ex run -ex 'thread apply all bt 12' --args"
-        };
+        let paths = self.tests.iter().map(String::as_str);
+        let stuck_paths: Vec<&str> =
+            paths.filter(|path| stuck.tests.contains(&test_name(path))).collect();
 
-        let is_named =
-            |path: &&str| path.rsplit("::").next().is_some_and(|name| stuck.tests.contains(&name));
-        let tests: Vec<&str> = self.tests.iter().map(String::as_str).filter(is_named).collect();
+        // The path goes between single quotes, so its own quotes must be escaped for the shell.
         let program = self.command.get_program().to_string_lossy().replace('\'', r"'\''");
-        format!("{seeds}{debugger} '{program}' --exact {}", tests.join(" "))
+        format!("{seeds}{DEBUGGER} '{program}' --exact {}", stuck_paths.join(" "))
     }
 }
 
@@ -138,7 +143,8 @@ fn report_job(name: &str, results: Vec<oneshot::Receiver<Result<Finished>>>) -> 
     for result in results {
         let progress = StatusLine::start();
         progress.show(&format!("testing {name}"));
-        let finished = result.recv().with_context(|| format!("{name} has no result"))??;
+        let outcome = result.recv().with_context(|| format!("{name} has no result"))?;
+        let finished = outcome?;
         drop(progress);
 
         io::stdout().write_all(&finished.output)?;

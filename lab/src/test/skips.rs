@@ -26,19 +26,26 @@ impl Skips {
     pub(super) fn read(&mut self, line: &str) -> bool {
         // The test runner may have begun the line with the result of another test.
         let Some((_, text)) = line.split_once("SKIPPED: ") else { return false };
-        let (reason, is_new) = match text.strip_suffix(']').and_then(|text| text.rsplit_once(" ["))
-        {
+
+        let reason_and_test = text.strip_suffix(']').and_then(|text| text.rsplit_once(" ["));
+        let (reason, is_new_test) = match reason_and_test {
             Some((reason, test)) => (reason, self.named.insert(test.to_owned())),
             None => (text, true),
         };
-        *self.reasons.entry(reason.to_owned()).or_default() += u64::from(is_new);
+
+        // A second reason of the same test is listed, but not counted.
+        let tests = self.reasons.entry(reason.to_owned()).or_default();
+        if is_new_test {
+            *tests += 1;
+        }
         true
     }
 
     /// Removes the skips that are the expected result of the process with this name.
     ///
-    /// Some frozen tests of an earlier release start a group by themselves. All their own checks
-    /// run, and nobody can follow the harness's advice, because these tests are never edited.
+    /// The crate `compat` keeps the tests of earlier releases. Some of them start a group of
+    /// servers without the test harness, which reports that as a skip and advises a change. All
+    /// their own checks still run, and the advice is useless because these tests are never edited.
     pub(super) fn remove_expected(&mut self, process: &str) {
         if process.starts_with("compat (") {
             self.reasons.retain(|reason, _| !reason.contains("gets no faults from the harness"));
@@ -73,8 +80,9 @@ impl Skips {
         })
     }
 
-    /// A problem for each reason that contains none of the texts in the list `allowed`.
-    pub(super) fn other_than(&self, allowed: &str) -> Vec<String> {
+    /// A problem for each reason that contains none of the texts in `allowed`, which is the
+    /// comma-separated value of `LAB_MAY_SKIP`.
+    pub(super) fn problems_unless_allowed(&self, allowed: &str) -> Vec<String> {
         let texts = || allowed.split(',').map(str::trim).filter(|text| !text.is_empty());
         let others =
             self.reasons.keys().filter(|reason| !texts().any(|text| reason.contains(text)));

@@ -1,4 +1,8 @@
 //! Adds up the results of `lab test`, and prints the verdict and what to do next.
+//!
+//! Each test process yields its own [`Totals`]. The next step is meant for a learner in a *handout*
+//! (a copy of the labs without solutions): examine a failure, try more seeds, or begin the next
+//! part of the course.
 
 use std::io;
 use std::path::Path;
@@ -78,19 +82,22 @@ impl Totals {
         if self.is_pass() {
             self.problems.extend(check::objection(findings));
         }
-        if let Some(warning) = check::warning(root) {
+        if let Some(warning) = check::ignored_changes_warning(root) {
             println!("warning: {warning}");
         }
     }
 
-    /// Prints why tests were skipped, and then all problems. If `LAB_MAY_SKIP` is set, a skip that
-    /// it does not list is a problem too.
-    pub fn report_skips_and_problems(&mut self) {
+    /// If `LAB_MAY_SKIP` is set, turns each skip that it does not list into a problem.
+    pub fn apply_skip_rules(&mut self) {
+        if let Ok(allowed) = std::env::var("LAB_MAY_SKIP") {
+            self.problems.extend(self.skips.problems_unless_allowed(&allowed));
+        }
+    }
+
+    /// Prints why tests were skipped, and then all problems.
+    pub fn print_skips_and_problems(&self) {
         for line in self.skips.lines() {
             println!("{line}");
-        }
-        if let Ok(allowed) = std::env::var("LAB_MAY_SKIP") {
-            self.problems.extend(self.skips.other_than(&allowed));
         }
         for problem in &self.problems {
             println!("FAIL {problem}");
@@ -160,8 +167,7 @@ fn step_after_pass(args: &TestArgs) -> Option<String> {
     }
 
     if args.seeds.is_some_and(|seeds| seeds >= ENOUGH_SEEDS) {
-        // Parts with longer names than `3a`, such as `kv3a`, are outside the course's sequence.
-        let next = PARTS.get(position + 1).filter(|next| next.name.len() < 3)?;
+        let next = PARTS.get(position + 1).filter(|next| next.is_in_course_sequence())?;
         return Some(format!("next: part {} (docs/labs/overview.md)", next.name.to_uppercase()));
     }
     let seeds = ENOUGH_SEEDS.to_string();

@@ -21,6 +21,9 @@ const MAX_GROWTH: u64 = 8;
 /// A test's seeds are spread over at least this many chunks, unless those would be very short.
 const MIN_CHUNKS: u64 = 8;
 
+/// Avoids a division by zero for runs that take no measurable time.
+const MIN_SECONDS_PER_RUN: f64 = 1e-6;
+
 /// The seeds that have not been assigned to a worker yet, for all tests.
 pub struct Chunks {
     tests: Vec<Queue>,
@@ -71,7 +74,7 @@ impl Chunks {
             .iter_mut()
             .enumerate()
             .filter(|(_, queue)| !queue.unassigned.is_empty())
-            .max_by_key(|(test, queue)| (queue.outstanding(), Reverse(*test)))?;
+            .max_by_key(|(test, queue)| (queue.unassigned_count(), Reverse(*test)))?;
         let size = queue.next_size();
         queue.last_chunk_size = size;
 
@@ -96,7 +99,7 @@ impl Chunks {
         self.tests[test].unassigned.clear();
     }
 
-    /// Notes how long a run took.
+    /// Records that a run of `test` took `wall_s` seconds, which decides the size of later chunks.
     pub fn took(&mut self, test: usize, wall_s: f64) {
         let queue = &mut self.tests[test];
         queue.runs += 1;
@@ -113,13 +116,15 @@ impl Chunks {
 
         self.tests
             .iter()
-            .map(|queue| queue.outstanding() as f64 * queue.seconds_per_run().unwrap_or(average))
+            .map(|queue| {
+                queue.unassigned_count() as f64 * queue.seconds_per_run().unwrap_or(average)
+            })
             .sum()
     }
 }
 
 impl Queue {
-    fn outstanding(&self) -> u64 {
+    fn unassigned_count(&self) -> u64 {
         self.unassigned.iter().map(|range| range.end - range.start).sum()
     }
 
@@ -130,11 +135,12 @@ impl Queue {
     /// The number of seeds for the next chunk.
     fn next_size(&self) -> u64 {
         let Some(seconds_per_run) = self.seconds_per_run() else { return FIRST_CHUNK_SIZE };
-        let target_size = (TARGET_SECONDS / seconds_per_run.max(1e-6)) as u64;
+        let target_size = (TARGET_SECONDS / seconds_per_run.max(MIN_SECONDS_PER_RUN)) as u64;
 
-        // Below a quarter of the target, starting the process would cost too much.
-        let share = self.total_seeds.div_ceil(MIN_CHUNKS).max(target_size / 4);
+        // Leave seeds for other workers, but do not go below a quarter of the target for that,
+        // because starting the process would then cost too much.
+        let sharing_limit = self.total_seeds.div_ceil(MIN_CHUNKS).max(target_size / 4);
         let growth_limit = self.last_chunk_size.saturating_mul(MAX_GROWTH);
-        target_size.min(growth_limit).min(share).max(1)
+        target_size.min(growth_limit).min(sharing_limit).max(1)
     }
 }

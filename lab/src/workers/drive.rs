@@ -5,18 +5,21 @@
 //!       ▲                             │ ended early: the seed under way has failed,
 //!       └── seeds that were not run ──┘ the rest is run by another worker
 //! ```
+//!
+//! A *run* is one test under one seed, and a *chunk* is the range of seeds that one worker gets.
+//! Only *lab tests* (those that use `lab_test!`) take seeds and report their runs.
 
 use std::collections::BTreeMap;
 use std::process::ExitStatus;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use labrt::Instant;
 use labrt::channel::{RecvTimeoutError, Sender, unbounded};
-use labrt::{Instant, Mutex};
 use runner::Backend;
 use runner::protocol::{Line, RunRecord};
 
+pub use super::interrupts::Interrupts;
 use crate::binaries::Test;
 use crate::chunks::{Chunk, Chunks};
 use crate::worker::{Message, Worker, describe_end};
@@ -44,6 +47,21 @@ pub struct Plan<'a> {
     pub patience: Duration,
     /// Extra environment variables for the workers.
     pub variables: Vec<(&'static str, String)>,
+}
+
+impl Plan<'_> {
+    /// The environment variables that tell a worker to run `chunk`.
+    fn worker_variables(&self, chunk: Chunk) -> Vec<(&'static str, String)> {
+        let (first, end) = chunk.seeds;
+        let mut variables = vec![
+            ("LAB_WORKER", if self.twice { "twice" } else { "once" }.to_owned()),
+            ("LAB_BACKEND", self.backend.to_string()),
+            ("LAB_SEED", first.to_string()),
+            ("LAB_SEEDS", (end - first).to_string()),
+        ];
+        variables.extend(self.variables.iter().cloned());
+        variables
+    }
 }
 
 /// The result of one run.
@@ -141,15 +159,8 @@ impl Pool<'_> {
         while self.workers.len() < plan.jobs
             && let Some(chunk) = self.chunks.take()
         {
-            let (first, end) = chunk.seeds;
-            let mut variables = vec![
-                ("LAB_WORKER", if plan.twice { "twice" } else { "once" }.to_owned()),
-                ("LAB_BACKEND", plan.backend.to_string()),
-                ("LAB_SEED", first.to_string()),
-                ("LAB_SEEDS", (end - first).to_string()),
-            ];
-            variables.extend(plan.variables.iter().cloned());
-
+            let (first, _) = chunk.seeds;
+            let variables = plan.worker_variables(chunk);
             let test = &plan.tests[chunk.test];
             let worker = Worker::start(self.next_number, test, &variables, messages)?;
             let assignment = Assignment {
@@ -166,6 +177,7 @@ impl Pool<'_> {
         Ok(())
     }
 
+    /// Handles a report from worker `number`.
     fn on_line(&mut self, number: u64, line: Line, listener: &mut dyn Listener) {
         let Some(assignment) = self.workers.get_mut(&number) else { return };
         assignment.last_line_at = labrt::now();
@@ -246,45 +258,5 @@ impl Pool<'_> {
             assignment.worker.wait()?;
         }
         Ok(())
-    }
-}
-
-/// Delivers Ctrl-C and requests to terminate to the running plan.
-#[derive(Clone, Default)]
-pub struct Interrupts {
-    shared: Arc<Mutex<SignalState>>,
-}
-
-#[derive(Default)]
-struct SignalState {
-    /// Stays set, so that a signal between two plans stops the next one.
-    has_arrived: bool,
-    /// The channel of the latest plan.
-    sender: Option<Sender<Message>>,
-}
-
-impl Interrupts {
-    /// Handles these signals from now on.
-    pub fn catch() -> Result<Interrupts> {
-        let interrupts = Interrupts::default();
-        let shared = interrupts.shared.clone();
-        ctrlc::set_handler(move || {
-            let mut state = shared.lock();
-            state.has_arrived = true;
-            if let Some(sender) = &state.sender {
-                // This fails between two plans, and the next one then sees the flag.
-                let _ = sender.send(Message::Interrupt);
-            }
-        })?;
-        Ok(interrupts)
-    }
-
-    /// Directs signals to `sender`, including one that has already arrived.
-    fn send_to(&self, sender: &Sender<Message>) {
-        let mut state = self.shared.lock();
-        if state.has_arrived {
-            let _ = sender.send(Message::Interrupt);
-        }
-        state.sender = Some(sender.clone());
     }
 }

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 use std::io::{BufRead as _, BufReader, Read};
-use std::process::{Child, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
@@ -31,6 +31,9 @@ const TAIL_LINES: usize = 30;
 /// Longer lines are truncated to this many bytes, in case a process prints endlessly.
 const LONGEST_LINE: u64 = 1 << 20;
 
+const SIGABRT: i32 = 6;
+const SIGSEGV: i32 = 11;
+
 /// A running process, whose output is read by background tasks.
 pub struct Worker {
     child: Child,
@@ -48,19 +51,10 @@ impl Worker {
         variables: &[(&str, String)],
         messages: &Sender<Message>,
     ) -> Result<Worker> {
-        let mut command = test.command();
-        command.envs(variables.iter().map(|(name, value)| (*name, value)));
         let key = report_key();
-        command.env("LAB_REPORT", &key);
-        // A long backtrace would replace the message of the panic in the lines that are kept.
-        command.env("RUST_BACKTRACE", "0");
-        command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        // Ctrl-C must reach only this process, because a worker that it killed would look like a
-        // failed run.
-        #[cfg(unix)]
-        std::os::unix::process::CommandExt::process_group(&mut command, 0);
-        let mut child =
-            command.spawn().with_context(|| format!("cannot start {}", test.binary.display()))?;
+        let mut child = worker_command(test, variables, &key)
+            .spawn()
+            .with_context(|| format!("cannot start {}", test.binary.display()))?;
 
         if let Some(stdout) = child.stdout.take() {
             let messages = messages.clone();
@@ -84,15 +78,33 @@ impl Worker {
     /// Waits for the end of the process. Returns its exit status and the end of its stderr.
     pub fn wait(mut self) -> Result<(ExitStatus, Vec<String>)> {
         let status = self.child.wait().context("cannot wait for a worker")?;
-        if let Some(read) = self.stderr_reader.take() {
-            let _ = read.join();
+        if let Some(reader) = self.stderr_reader.take() {
+            let _ = reader.join();
         }
         let tail = self.stderr.lock().drain(..).collect();
         Ok((status, tail))
     }
 }
 
-/// Returns a key that no other output contains, made from the process id and the time.
+/// The command that runs `test` with piped output, and has it mark its reports with `key`.
+fn worker_command(test: &Test, variables: &[(&str, String)], key: &str) -> Command {
+    let mut command = test.command();
+    command.envs(variables.iter().map(|(name, value)| (*name, value)));
+    command.env("LAB_REPORT", key);
+
+    // A long backtrace would replace the message of the panic in the lines that are kept.
+    command.env("RUST_BACKTRACE", "0");
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+
+    // Ctrl-C must reach only this process, because a worker that it killed would look like a
+    // failed run.
+    #[cfg(unix)]
+    std::os::unix::process::CommandExt::process_group(&mut command, 0);
+    command
+}
+
+/// Returns a key that no other output contains, made from the process id and the time. A test
+/// process puts it before each report, which tells reports apart from whatever the test prints.
 pub fn report_key() -> String {
     format!("lab-{}-{}", std::process::id(), labrt::now().as_nanos())
 }
@@ -138,33 +150,33 @@ fn lossy_lines(stream: impl Read) -> impl Iterator<Item = String> {
     })
 }
 
-/// Describes how a process exited, and picks the most informative line of its stderr.
+/// Describes a crash. Returns its kind, such as `stack overflow`, and the most informative line of
+/// the process's stderr.
 pub fn describe_end(status: ExitStatus, stderr: &[String]) -> (String, String) {
     let reports_overflow =
         |line: &&String| line.contains("stack overflow") || line.contains("has overflowed");
     if let Some(line) = stderr.iter().find(reports_overflow) {
         return ("stack overflow".to_owned(), line.clone());
     }
+    (describe_exit(status), last_message(stderr))
+}
 
-    let panicked = stderr.iter().rposition(|line| line.contains(" panicked at "));
-    let line = match panicked {
-        // The message is on the next line.
-        Some(start) => {
-            stderr[start..].iter().take(2).map(|line| line.trim()).collect::<Vec<_>>().join(" ")
-        }
-        None => {
-            let last = stderr.iter().rev().find(|line| !line.trim().is_empty());
-            last.cloned().unwrap_or_else(|| "nothing on its stderr".to_owned())
-        }
-    };
-    (describe_exit(status), line)
+/// The last panic in `stderr`, or else its last line with text.
+fn last_message(stderr: &[String]) -> String {
+    if let Some(start) = stderr.iter().rposition(|line| line.contains(" panicked at ")) {
+        // A panic has its location on one line, and its message on the next.
+        let lines: Vec<&str> = stderr[start..].iter().take(2).map(|line| line.trim()).collect();
+        return lines.join(" ");
+    }
+    let last = stderr.iter().rfind(|line| !line.trim().is_empty());
+    last.cloned().unwrap_or_else(|| "nothing on its stderr".to_owned())
 }
 
 /// Describes how a process exited, such as `aborted (signal 6)`.
 pub(crate) fn describe_exit(status: ExitStatus) -> String {
     match signal_of(status) {
-        Some(6) => "aborted (signal 6)".to_owned(),
-        Some(11) => "segmentation fault (signal 11)".to_owned(),
+        Some(SIGABRT) => "aborted (signal 6)".to_owned(),
+        Some(SIGSEGV) => "segmentation fault (signal 11)".to_owned(),
         Some(number) => format!("killed (signal {number})"),
         None => format!("process ended ({status})"),
     }

@@ -1,0 +1,132 @@
+//! Has cargo build the test binaries of a [`Selection`].
+//!
+//! For crates, all test targets are built. A *part* of the course, such as 3A, needs only its *lab
+//! tests*, which are in the target `lab` of its packages:
+//!
+//! ```text
+//!   cargo test --no-run --profile test … -p raft --test lab
+//! ```
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, bail};
+
+use super::built::{Binary, Built};
+use super::profiles::{OPTIMISED, QUICK};
+use super::project::{at_root, cargo, packages};
+use super::{Purpose, Selection, pgo};
+
+impl Selection {
+    /// Builds the binaries in a profile of cargo or in `pgo`, if something has changed. Cargo's
+    /// messages go to stderr. With `sweep`, a part's test targets that use no seeds are left out.
+    pub fn build(&self, profile: &str, sweep: bool) -> Result<Built> {
+        if let Selection::Binary(path) = self {
+            return Ok(Built { binaries: vec![Binary::prebuilt(path)], library: false });
+        }
+        if profile == pgo::NAME {
+            return pgo::build(self, Purpose::sweep_if(sweep));
+        }
+        Built::by(self.command(profile, sweep, builds_whole_workspace()?))
+    }
+
+    /// [`build`](Selection::build), with a named purpose in place of the flag.
+    pub(crate) fn build_for(&self, purpose: Purpose, profile: &str) -> Result<Built> {
+        self.build(profile, purpose == Purpose::Sweep)
+    }
+
+    /// The command that builds the binaries in a profile of cargo. With `whole_workspace`, the lab
+    /// tests of all packages are built, not only those of the selected ones.
+    pub fn command(&self, profile: &str, for_sweep: bool, whole_workspace: bool) -> Command {
+        let mut command = cargo();
+        command.args(["test", "--no-run", "--profile", profile]);
+        command.args(self.allocator_option(profile));
+        at_root(&mut command).arg("--message-format=json-render-diagnostics");
+
+        let Selection::Parts(parts) = self else {
+            command.args(self.package_options());
+            return command;
+        };
+
+        if !whole_workspace {
+            command.args(self.package_options());
+        }
+        command.args(["--test", "lab"]);
+        if !for_sweep {
+            for second_target in parts.iter().filter_map(|part| part.also) {
+                command.args(["--test", second_target]);
+            }
+        }
+        command
+    }
+
+    /// The [`command`](Selection::command) that builds only the selected packages.
+    pub(crate) fn command_for(&self, purpose: Purpose, profile: &str) -> Command {
+        let whole_workspace = false;
+        self.command(profile, purpose == Purpose::Sweep, whole_workspace)
+    }
+
+    /// Builds the lab tests of all packages in the workspace at `folder`. Other workspaces can use
+    /// the same `target` folder, if this one has [marked versions](super::mark_versions).
+    pub fn build_labs_in(&self, folder: &Path, target: &Path) -> Result<Built> {
+        self.build_labs_with(OPTIMISED, folder, target)
+    }
+
+    /// [`build_labs_in`](Selection::build_labs_in) with this cargo profile.
+    pub fn build_labs_with(&self, profile: &str, folder: &Path, target: &Path) -> Result<Built> {
+        let mut command = cargo();
+        command.current_dir(folder).env("CARGO_TARGET_DIR", target);
+        command.args(["test", "--quiet", "--no-run", "--profile", profile, "--test", "lab*"]);
+        command.arg("--message-format=json-render-diagnostics").args(self.package_options());
+        command.args(self.allocator_option(profile));
+        Built::by(command)
+    }
+
+    /// The options `-p` for cargo. None for the whole workspace.
+    pub fn package_options(&self) -> Vec<String> {
+        let mut packages: Vec<&str> = match self {
+            Selection::Parts(parts) => {
+                parts.iter().flat_map(|part| part.packages).copied().collect()
+            }
+            Selection::Packages(packages) => packages.iter().map(String::as_str).collect(),
+            Selection::Workspace | Selection::Binary(_) => Vec::new(),
+        };
+        packages.sort_unstable();
+        packages.dedup();
+        packages.iter().flat_map(|package| ["-p".to_owned(), (*package).to_owned()]).collect()
+    }
+
+    /// The option for cargo that gives the tests mimalloc, if that pays off in this profile and
+    /// they can use it (tester/allocator).
+    pub fn allocator_option(&self, profile: &str) -> Option<&'static str> {
+        (profile != QUICK && self.depends_on_allocator()).then_some("--features=allocator/mimalloc")
+    }
+
+    /// Whether a selected package uses our crate `allocator`, and not a namesake from a registry.
+    fn depends_on_allocator(&self) -> bool {
+        match self {
+            Selection::Parts(_) => true,
+            Selection::Binary(_) => false,
+            Selection::Packages(_) | Selection::Workspace => {
+                let mut selected = packages().unwrap_or_default();
+                if let Selection::Packages(names) = self {
+                    selected.retain(|package| names.contains(&package.name));
+                }
+                selected
+                    .iter()
+                    .flat_map(|package| &package.dependencies)
+                    .any(|dependency| dependency.name == "allocator" && dependency.path.is_some())
+            }
+        }
+    }
+}
+
+/// Whether `LAB_BUILD=workspace` requests one build for all parts. Otherwise cargo may enable other
+/// features of the dependencies for each package, and then compiles them again.
+fn builds_whole_workspace() -> Result<bool> {
+    match std::env::var("LAB_BUILD").as_deref() {
+        Err(_) | Ok("") => Ok(false),
+        Ok("workspace") => Ok(true),
+        Ok(other) => bail!("LAB_BUILD={other}: expected `workspace` or nothing"),
+    }
+}

@@ -1,0 +1,155 @@
+//! Executes what the page of `lab play` asks for: it runs and saves schedules, and builds the test.
+//!
+//! A *schedule* is a JSON object with the seed and the faults of a run, and a *scene* is a prepared
+//! schedule that the page offers in a menu. The test stays running as a [`Worker`], which reads one
+//! schedule per line and answers with one line of data for the page.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::path::Path;
+use std::process::{Child, ChildStdin, ChildStdout, Stdio};
+
+use anyhow::{Context as _, Result, bail};
+use runner::protocol::PAGE;
+use serde_json::{Value, json};
+
+use super::Play;
+use crate::binaries::{NO_PACKAGE, Test};
+use crate::worker::report_key;
+
+/// The schedule with which the page opens, which has no faults.
+const FIRST_SCHEDULE: &str =
+    r#"{"seed":1,"servers":3,"clients":1,"operations":40,"duration_ms":5000,"faults":[]}"#;
+
+/// The size of the buffer for a worker's answers, each of which holds the data of a whole run.
+const ANSWER_BUFFER_BYTES: usize = 1 << 18;
+
+/// The test that the page runs, and its worker process.
+pub(super) struct Playground {
+    args: Play,
+    test: Test,
+    /// `None` before the first run, and after a crash or a new build.
+    worker: Option<Worker>,
+}
+
+impl Playground {
+    /// Builds the test.
+    pub(super) fn new(args: Play) -> Result<Playground> {
+        Ok(Playground { test: (args.build)()?, worker: None, args })
+    }
+
+    /// Parses a schedule and adds the package and the name of the test, which the page does not
+    /// choose.
+    fn with_test_name(&self, schedule: &str) -> Result<Value> {
+        let mut schedule: Value = serde_json::from_str(schedule)?;
+        let fields = schedule.as_object_mut().context("a schedule must be a JSON object")?;
+        let package = if self.test.package == NO_PACKAGE { "" } else { &self.test.package };
+        fields.insert("package".to_owned(), json!(package));
+        fields.insert("test".to_owned(), json!(self.test.name()));
+        Ok(schedule)
+    }
+
+    /// The data of the page of a run with this schedule.
+    pub(super) fn run(&mut self, schedule: &str) -> Result<String> {
+        let schedule = self.with_test_name(schedule)?.to_string();
+        // Try twice, because the worker may have exited after the previous run, which only shows
+        // when it is used again.
+        for _ in 0..2 {
+            let worker = match self.worker.take() {
+                Some(worker) => worker,
+                None => Worker::start(&self.test, &self.args.variables)?,
+            };
+            if let Ok(page) = self.worker.insert(worker).run(&schedule) {
+                return Ok(page);
+            }
+            self.worker = None;
+        }
+        bail!("the test process exited during the run: see the terminal")
+    }
+
+    /// Builds the test again, and runs the schedule with the new code.
+    pub(super) fn rebuild_and_run(&mut self, schedule: &str) -> Result<String> {
+        self.test = (self.args.build)()?;
+        self.worker = None;
+        self.run(schedule)
+    }
+
+    /// Writes the schedule to a new file. Returns the command that repeats it.
+    pub(super) fn save(&self, schedule: &str) -> Result<String> {
+        let schedule = serde_json::to_string_pretty(&self.with_test_name(schedule)?)? + "\n";
+        let folder = runner::runs_folder().join("saved");
+        std::fs::create_dir_all(&folder)?;
+        let count = std::fs::read_dir(&folder)?.count();
+        let path = folder.join(format!("{}-{}.json", self.test.name(), count + 1));
+        std::fs::write(&path, schedule)?;
+        Ok(json!(runner::replay_command(&path)).to_string())
+    }
+
+    /// The page. Its first run follows the first scene.
+    pub(super) fn page(&mut self) -> Result<String> {
+        let mut scenes = scenes(&self.test.folder);
+        scenes.insert(0, serde_json::from_str(FIRST_SCHEDULE)?);
+        let data = self.run(FIRST_SCHEDULE)?;
+        let start =
+            json!({ "package": self.test.package, "test": self.test.name(), "scenes": scenes });
+        Ok(view::page::playground(&data, &start.to_string()))
+    }
+}
+
+/// The schedules in the folder `scenes` of a test, in the order of their names.
+fn scenes(folder: &Path) -> Vec<Value> {
+    let files = std::fs::read_dir(folder.join("tests/lab/scenes")).into_iter().flatten();
+    let mut paths: Vec<_> = files.flatten().map(|file| file.path()).collect();
+    paths.sort();
+    let read = |path| serde_json::from_str(&std::fs::read_to_string(path).ok()?).ok();
+    paths.iter().filter_map(read).collect()
+}
+
+/// A process that runs the test once for each schedule.
+struct Worker {
+    child: Child,
+    /// Marks the answers among the other output of the test.
+    key: String,
+    schedules: ChildStdin,
+    answers: BufReader<ChildStdout>,
+}
+
+impl Worker {
+    fn start(test: &Test, variables: &[(&str, String)]) -> Result<Worker> {
+        let key = report_key();
+        let mut command = test.command();
+        command.envs(variables.iter().map(|(name, value)| (*name, value)));
+        command.env("LAB_WORKER", "play").env("LAB_REPORT", &key);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = command.spawn().context("cannot start the test")?;
+        let (Some(schedules), Some(answers)) = (child.stdin.take(), child.stdout.take()) else {
+            bail!("the test has no pipes");
+        };
+        Ok(Worker {
+            child,
+            key,
+            schedules,
+            answers: BufReader::with_capacity(ANSWER_BUFFER_BYTES, answers),
+        })
+    }
+
+    /// Sends a schedule, and waits for the data of its page.
+    fn run(&mut self, schedule: &str) -> Result<String> {
+        self.schedules.write_all([schedule, "\n"].concat().as_bytes())?;
+        let mut line = String::new();
+        while self.answers.read_line(&mut line)? > 0 {
+            let answer = line.strip_prefix(&self.key).and_then(|line| line.strip_prefix(PAGE));
+            if let Some(page) = answer {
+                return Ok(page.to_owned());
+            }
+            line.clear();
+        }
+        bail!("the test has ended")
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
