@@ -24,36 +24,37 @@ fn workspace_with_endurance_tests() -> TwoCrates {
     workspace
 }
 
+/// Runs `lab`, whose output must contain `expected_text`. Returns the endurance tests that ran.
+#[track_caller]
+fn run(workspace: &TwoCrates, arguments: &[&str], expected_text: &str) -> Vec<&'static str> {
+    let output = text(&workspace.lab(arguments).output().unwrap());
+    assert!(output.contains(expected_text), "{output}");
+
+    // Removing the files also prepares the workspace for the next command.
+    let mut tests = vec!["marked", "apart"];
+    tests.retain(|name| fs::remove_file(workspace.path("one").join(name)).is_ok());
+    tests
+}
+
 #[test]
 fn endurance_tests_run_only_on_request() {
     let workspace = workspace_with_endurance_tests();
-    let check = |arguments: &[&str], expected_to_run: &[&str], expected_text: &str| {
-        let output = text(&workspace.lab(arguments).output().unwrap());
-
-        for name in ["marked", "apart"] {
-            let has_run = fs::remove_file(workspace.path("one").join(name)).is_ok();
-            assert_eq!(has_run, expected_to_run.contains(&name), "{name}: {output}");
-        }
-        assert!(output.contains(expected_text), "{output}");
-    };
 
     // By default, only the two ordinary tests run, and the summary mentions the others.
-    check(&["test"], &[], "did not run. For them: lab test --endurance\nPASS: 2 tests passed");
+    let summary = "did not run. For them: lab test --endurance\nPASS: 2 tests passed";
+    assert!(run(&workspace, &["test"], summary).is_empty());
 
     // They run with `--endurance`, or if they are named.
-    check(
-        &["test", "--endurance"],
-        &["marked", "apart"],
-        "one: 2 passed, 0 failed\nPASS: 2 tests passed",
-    );
-    check(&["test", "one", "--test", "marked"], &["marked"], "PASS: 1 tests passed");
-    check(&["test", "one", "--test", "apart"], &["apart"], "PASS: 1 tests passed");
+    let summary = "one: 2 passed, 0 failed\nPASS: 2 tests passed";
+    assert_eq!(run(&workspace, &["test", "--endurance"], summary), ["marked", "apart"]);
+    for name in ["marked", "apart"] {
+        let ran = run(&workspace, &["test", "one", "--test", name], "PASS: 1 tests passed");
+        assert_eq!(ran, [name]);
+    }
 
     // Asking for them where there are none is an error.
-    check(&["test", "two", "--endurance"], &[], "there are no endurance tests in two");
-    check(
-        &["test", "--endurance", "--exclude", "one"],
-        &[],
-        "there are no endurance tests in everything",
-    );
+    let error = "there are no endurance tests in two";
+    assert!(run(&workspace, &["test", "two", "--endurance"], error).is_empty());
+    let error = "there are no endurance tests in everything";
+    assert!(run(&workspace, &["test", "--endurance", "--exclude", "one"], error).is_empty());
 }

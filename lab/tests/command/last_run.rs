@@ -6,7 +6,7 @@
 use std::fs;
 use std::process::Command;
 
-use super::misbehaving;
+use super::{bad_seeds, good_seed, misbehaving};
 
 /// The subject of `a_run_on_threads_has_no_log`. It fails only if that test runs it on threads.
 /// Like a test of a cluster, it then leaves a file, but no log.
@@ -43,6 +43,7 @@ impl Installation {
         Installation { target }
     }
 
+    /// Runs `lab` on the tests of this program, without the `LAB_…` settings of this process.
     fn run(&self, arguments: &[&str]) -> Printed {
         let programs = self.target.path().join("debug");
         let mut command = Command::new(programs.join("lab"));
@@ -57,6 +58,11 @@ impl Installation {
             stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
             stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
         }
+    }
+
+    /// Makes a replay under `seed` the last run.
+    fn replay(&self, seed: u64) {
+        self.run(&["replay", "--test", "misbehaving::panics", "--seed", &seed.to_string()]);
     }
 
     /// Asserts that `lab log` shows the run with this seed, and returns its output.
@@ -76,8 +82,8 @@ fn the_last_run_is_shown_whether_it_passed_or_not() {
 
     // A failed run has a log already. A run that passed is repeated for it, even if an older run of
     // the same test has left one.
-    let bad = super::bad_seeds();
-    let good = super::good_seed();
+    let bad = bad_seeds();
+    let good = good_seed();
     for seed in [bad[0], good] {
         let report =
             lab.run(&["test", "--test", "misbehaving::panics", "--seed", &seed.to_string()]).stdout;
@@ -87,25 +93,52 @@ fn the_last_run_is_shown_whether_it_passed_or_not() {
         assert!(stdout.starts_with("   seconds"), "{stdout}{stderr}");
         assert_eq!(stderr.contains("both runs are equal"), seed == good, "{stderr}");
     }
+}
 
-    // A replay becomes the last run.
-    lab.run(&["replay", "--test", "misbehaving::panics", "--seed", &bad[1].to_string()]);
-    lab.assert_log_shows(bad[1]);
+#[test]
+fn a_replay_becomes_the_last_run() {
+    let lab = Installation::new();
+    lab.run(&["test", "--test", "misbehaving::panics", "--seed", &good_seed().to_string()]);
 
-    // Reading another run does not make it the last one. The course's spelling finds it too.
+    let seed = bad_seeds()[1];
+    lab.replay(seed);
+    lab.assert_log_shows(seed);
+}
+
+#[test]
+fn reading_another_run_does_not_make_it_the_last_one() {
+    let lab = Installation::new();
+    let seed = bad_seeds()[1];
+    lab.replay(seed);
+
+    // The name is spelt as in the course's Go code, which must work too.
     let notes = lab.run(&["log", "--test", "TestPanics", "--seed", "99"]).stderr;
     assert!(notes.contains("panics-99\n"), "{notes}");
-    lab.assert_log_shows(bad[1]);
+    lab.assert_log_shows(seed);
+}
 
-    // A mistyped name does not replace it, and neither does a test that is not a lab test.
+#[test]
+fn a_mistyped_name_or_a_plain_test_keeps_the_last_run() {
+    let lab = Installation::new();
+    let seed = bad_seeds()[1];
+    lab.replay(seed);
+
     for test in ["panisc", "is_no_lab_test"] {
         lab.run(&["test", "--test", test]);
-        lab.assert_log_shows(bad[1]);
+        lab.assert_log_shows(seed);
     }
+}
 
-    // A sweep leaves its first failure. Naming another part does not select another run.
+#[test]
+fn the_first_failure_of_a_sweep_becomes_the_last_run() {
+    let lab = Installation::new();
+    let bad = bad_seeds();
+    lab.replay(bad[1]);
+
     lab.run(&["sweep", "--test", "misbehaving::panics", "--seeds", "40"]);
     lab.assert_log_shows(bad[0]);
+
+    // Naming a part of the labs does not select another run.
     let notes = lab.run(&["log", "4c"]).stderr;
     assert!(notes.starts_with("warning: ") && notes.contains(" has no effect"), "{notes}");
 }
@@ -115,7 +148,7 @@ fn a_run_on_threads_has_no_log() {
     let lab = Installation::new();
 
     // Leave an earlier run with a log, which the run on threads must replace.
-    let seed = super::bad_seeds()[0];
+    let seed = bad_seeds()[0];
     lab.run(&["test", "--test", "misbehaving::panics", "--seed", &seed.to_string()]);
     lab.assert_log_shows(seed);
 

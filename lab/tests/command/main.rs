@@ -8,6 +8,7 @@ mod crates;
 mod endurance;
 mod exit_status;
 mod help;
+mod hunt;
 mod last_run;
 #[cfg(unix)]
 mod make;
@@ -26,11 +27,19 @@ mod service;
 mod sweep;
 mod two_crates;
 mod usage_errors;
+mod whole_crates;
 
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use runner::{Backend, TestOptions};
+
+/// The exit code of `lab` if all runs have passed.
+const PASS: i32 = 0;
+/// The exit code if a run has failed.
+const FAIL: i32 = 1;
+/// The exit code if the command is invalid or cannot be executed.
+const ERROR: i32 = 2;
 
 /// `lab` as a user starts it, so that its messages say `--seed 1`. It has a clean environment, in
 /// which the misbehaving tests do misbehave.
@@ -68,7 +77,7 @@ fn lab(arguments: &[&str]) -> Output {
     from_make(arguments).output().unwrap()
 }
 
-/// `lab <subcommand>` on the misbehaving tests.
+/// Runs `lab <subcommand> --test <test>` on this test program, as the Makefile would.
 fn on_misbehaving(subcommand: &str, test: &str, arguments: &[&str]) -> Output {
     let mut lab = from_make(&[subcommand, "--binary", &this_binary(), "--test", test]);
     lab.args(arguments).output().unwrap()
@@ -77,6 +86,12 @@ fn on_misbehaving(subcommand: &str, test: &str, arguments: &[&str]) -> Output {
 /// A command's stdout, followed by its stderr.
 fn text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
+}
+
+/// Runs a command, and returns its exit code and its stdout.
+fn code_and_stdout(command: &mut Command) -> (Option<i32>, String) {
+    let output = command.output().unwrap();
+    (output.status.code(), String::from_utf8(output.stdout).unwrap())
 }
 
 /// Asserts that a command has exited with `code`, and that its output contains `words`.

@@ -18,23 +18,24 @@ impl goldenscript::Runner for Script {
 
     fn run(&mut self, command: &Command, _context: &Context) -> Result<String, Box<dyn Error>> {
         let mut args = command.consume_args();
-        let mut names = Vec::new();
-        while let Some(name) = args.next_pos() {
-            names.push(name);
+        let mut values = Vec::new();
+        while let Some(value) = args.next_pos() {
+            values.push(value);
         }
         args.reject_next()?;
 
         match command.name.as_str() {
             // `report NAME JSON` saves a report under a name.
             "report" => {
-                let path = temporary(names[0]);
-                std::fs::write(&path, names[1])?;
+                let [name, json] = values[..] else { return Err("expected NAME JSON".into()) };
+                let path = temporary(name);
+                std::fs::write(&path, json)?;
                 self.files.push(path);
                 Ok(String::new())
             }
             // `merge NAME...` merges reports as the Makefile does, and `merge-here` as a user does.
-            "merge" => merge(from_make(&["merge"]), &names),
-            "merge-here" => merge(from_shell(&["merge"]), &names),
+            "merge" => merge(from_make(&["merge"]), &values),
+            "merge-here" => merge(from_shell(&["merge"]), &values),
             other => Err(format!("there is no command {other}").into()),
         }
     }

@@ -1,17 +1,21 @@
 //! Lab tests that fail in every possible way, under some seeds, and only if a variable is set. In
 //! `cargo test` they pass.
+//!
+//! They are the input for the other tests of this program, which run `lab` on them and check its
+//! reports. `lab_test!` runs its body in the simulator, under the seed that `lab` has chosen.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use runner::lab_test;
 
-/// Whether the run of this seed is meant to fail. Uses the first random number of a run, so that a
-/// test can predict the result.
+/// Whether the run of this seed is meant to fail, as about one in eight is. It uses the first
+/// random number of a run, so that a test can predict the result.
 pub fn is_bad() -> bool {
     labrt::random_range(0..8_u32) == 0
 }
 
+// Two coverage points, of which a sweep must report that the second is never reached.
 labrt::marks! {
     enum Mark in "misbehaving" {
         Panics = "a test that panics",
@@ -19,24 +23,28 @@ labrt::marks! {
     }
 }
 
-/// The variable that makes these tests fail.
+/// The environment variable that makes these tests fail.
 pub const VARIABLE: &str = "MISBEHAVE";
+
+fn is_enabled() -> bool {
+    std::env::var_os(VARIABLE).is_some()
+}
 
 /// Whether this run should fail now. It first logs a line, which the tests of logs look for.
 fn goes_wrong() -> bool {
     let bad = is_bad();
     log::info!(target: "test", "bad: {bad}");
     labrt::sleep(Duration::from_millis(1));
-    bad && std::env::var_os(VARIABLE).is_some()
+    bad && is_enabled()
 }
 
-/// Each rule is reported once, if the run goes on.
+/// Breaks one rule twice and another once. `lab play` lets the run go on, and reports each once.
 #[test]
 fn breaks_rules() {
     lab_test!(|| {
         for (rule, what) in [("order", "2 before 1"), ("order", "3 before 2"), ("count", "3 of 2")]
         {
-            if std::env::var_os(VARIABLE).is_some() {
+            if is_enabled() {
                 labrt::sim::broken(rule, what);
             }
         }
@@ -101,7 +109,7 @@ fn waits_for_ever() {
 #[test]
 fn takes_the_process_number() {
     lab_test!(|| {
-        if std::env::var_os(VARIABLE).is_some() {
+        if is_enabled() {
             labrt::sim::message("process", &std::process::id().to_le_bytes());
         }
     });
@@ -124,7 +132,7 @@ fn prints_its_back_end() {
     });
 }
 
-/// Afterwards, it creates the file that the variable names, if that is a path.
+/// If [`VARIABLE`] holds a path, prints more than a pipe can hold and then creates that file.
 #[test]
 fn prints_a_megabyte() {
     if let Some(done) = std::env::var(VARIABLE).ok().filter(|value| value.starts_with('/')) {
@@ -138,7 +146,7 @@ fn prints_a_megabyte() {
 #[test]
 fn exits_with_0() {
     lab_test!(|| {
-        if std::env::var_os(VARIABLE).is_some() {
+        if is_enabled() {
             std::process::exit(0);
         }
     });
@@ -147,7 +155,7 @@ fn exits_with_0() {
 /// Imitates the test runner's line for a success, and exits before the real one.
 #[test]
 fn forges_a_result() {
-    if std::env::var_os(VARIABLE).is_some() {
+    if is_enabled() {
         println!("\ntest result: ok. 1 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out");
     }
     exits_with_0();
@@ -155,7 +163,7 @@ fn forges_a_result() {
 
 #[test]
 fn is_plain_and_exits_with_0() {
-    if std::env::var_os(VARIABLE).is_some() {
+    if is_enabled() {
         std::process::exit(0);
     }
 }

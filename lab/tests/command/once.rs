@@ -1,34 +1,36 @@
-//! What `lab test` prints, and how it exits: with 0 for a pass, 1 for a failure, and 2 for an
-//! error.
+//! What `lab test` prints, and how it exits.
 //!
 //! The command runs tests of this same binary. Those in [`misbehaving`] go wrong as their names
 //! say, most of them only under [`bad_seeds`].
 
-use std::process::{Output, Stdio};
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
 
 use super::{
-    bad_seeds, from_make, from_shell, misbehaving, on_misbehaving, temporary, text, this_binary,
+    ERROR, FAIL, PASS, bad_seeds, from_make, from_shell, misbehaving, on_misbehaving, temporary,
+    text, this_binary,
 };
 
-/// Runs `lab test --test filter` on this binary. Returns the result, and all its output as text.
-fn run_tests(filter: &str, arguments: &[&str]) -> (Output, String) {
+/// Runs `lab test --test filter` on this binary, checks its exit code, and returns its output.
+#[track_caller]
+fn run_tests(filter: &str, arguments: &[&str], expected_code: i32) -> String {
     let output = on_misbehaving("test", filter, arguments);
     let text = text(&output);
-    (output, text)
+    assert_eq!(output.status.code(), Some(expected_code), "{text}");
+    text
 }
 
 #[test]
 fn a_pass_prints_one_line() {
-    let (output, text) = run_tests("misbehaving::counts_its_runs", &["--seed", "3"]);
-    assert_eq!(output.status.code(), Some(0), "{text}");
+    let text = run_tests("misbehaving::counts_its_runs", &["--seed", "3"], PASS);
     assert_eq!(text, "PASS: 1 tests passed, 0 failed; 0.0 s of cluster time, 0 RPCs\n");
 }
 
 #[test]
 fn a_failure_ends_with_the_command_that_repeats_it() {
     let seed = bad_seeds()[0].to_string();
-    let (output, text) = run_tests("misbehaving::panics", &["--seed", &seed]);
-    assert_eq!(output.status.code(), Some(1), "{text}");
+    let text = run_tests("misbehaving::panics", &["--seed", &seed], FAIL);
 
     let first = format!("FAIL panics (seed {seed}): bad luck after 1 draws at lab/tests/command/");
     // The verdict is printed before the work on the report begins.
@@ -41,12 +43,12 @@ fn a_failure_ends_with_the_command_that_repeats_it() {
 
 #[test]
 fn a_run_under_the_default_seed_says_how_to_try_more() {
-    let (_, text) = run_tests("misbehaving::counts_its_runs", &[]);
+    let text = run_tests("misbehaving::counts_its_runs", &[], PASS);
     assert!(
         text.starts_with("Each test ran under one seed only. To try more, add SEEDS=20.\nPASS")
     );
 
-    let (_, text) = run_tests("misbehaving::counts_its_runs", &["--seeds", "2"]);
+    let text = run_tests("misbehaving::counts_its_runs", &["--seeds", "2"], PASS);
     assert!(!text.contains("one seed"), "{text}");
 }
 
@@ -91,8 +93,7 @@ fn a_closed_pipe_is_not_reported_as_an_error() {
 /// All seeds that fail for the same cause are reported as one failure.
 #[test]
 fn equal_failures_are_printed_once() {
-    let (output, text) = run_tests("misbehaving::panics", &["--seeds", "40"]);
-    assert_eq!(output.status.code(), Some(1), "{text}");
+    let text = run_tests("misbehaving::panics", &["--seeds", "40"], FAIL);
 
     let bad = bad_seeds();
     let others = runner::some_of(&bad[1..]);
@@ -105,24 +106,27 @@ fn equal_failures_are_printed_once() {
 #[test]
 fn a_process_that_exits_early_fails() {
     // The name selects this test alone, and not `is_plain_and_exits_with_0`.
-    let (output, text) = run_tests("exits_with_0", &[]);
-    assert_eq!(output.status.code(), Some(1), "{text}");
+    let text = run_tests("exits_with_0", &[], FAIL);
     assert!(
         text.contains("before all of its tests had finished (1 selected): exits_with_0"),
         "{text}"
     );
     assert!(text.contains("FAIL: 0 tests passed, 1 failed"), "{text}");
+}
 
-    // The only sign that a plain test has begun is the output of the test runner.
-    let (output, text) = run_tests("misbehaving::is_plain_and_exits_with_0", &[]);
-    assert_eq!(output.status.code(), Some(1), "{text}");
+/// The only sign that a plain test has begun is the output of the test runner.
+#[test]
+fn a_plain_test_that_exits_early_fails() {
+    let text = run_tests("misbehaving::is_plain_and_exits_with_0", &[], FAIL);
     let expected = "(exit code 0) before all of its tests had finished (1 selected): \
                     misbehaving::is_plain_and_exits_with_0";
     assert!(text.contains(expected), "{text}");
+}
 
-    // It has not passed either if it prints the text that the test runner prints after a success.
-    let (output, text) = run_tests("misbehaving::forges_a_result", &[]);
-    assert_eq!(output.status.code(), Some(1), "{text}");
+/// The test prints what the test runner would print after a success, and then exits.
+#[test]
+fn a_forged_result_is_not_a_pass() {
+    let text = run_tests("misbehaving::forges_a_result", &[], FAIL);
     assert!(text.contains("FAIL: 0 tests passed, 1 failed"), "{text}");
 }
 
@@ -135,13 +139,8 @@ fn a_test_never_waits_for_the_reader() {
     lab.env(misbehaving::VARIABLE, &done).stdout(Stdio::piped()).stderr(Stdio::piped());
     let lab = lab.spawn().unwrap();
 
-    // Nobody reads the pipes until the test has created the file, or for 30 s.
-    for _ in 0..3000 {
-        if done.exists() {
-            break;
-        }
-        labrt::sleep(std::time::Duration::from_millis(10));
-    }
+    // The test creates the file after printing. Until then, nobody reads the pipes.
+    wait_for_file(&done, Duration::from_secs(30));
     let has_ended = std::fs::remove_file(&done).is_ok();
 
     let output = lab.wait_with_output().unwrap();
@@ -149,12 +148,19 @@ fn a_test_never_waits_for_the_reader() {
     assert!(output.stdout.len() > 1_000_000 && output.stderr.len() > 1_000_000);
 }
 
+fn wait_for_file(path: &Path, timeout: Duration) {
+    let start = labrt::now();
+    while !path.exists() && start.elapsed() < timeout {
+        labrt::sleep(Duration::from_millis(10));
+    }
+}
+
 /// The usual advice to read the log is useless here, because `lab log` would loop or crash again.
 #[test]
 fn a_loop_or_an_overflow_leads_to_a_debugger() {
     let seed = bad_seeds()[0].to_string();
     for name in ["never_yields", "overflows_its_stack"] {
-        let (_, text) = run_tests(name, &["--seed", &seed]);
+        let text = run_tests(name, &["--seed", &seed], FAIL);
         let advice = "see where the code loops or crashes: ";
         let command = text.lines().find_map(|line| line.strip_prefix(advice)).expect(&text);
         assert!(command.starts_with(&format!("LAB_SEED={seed} ")), "{text}");
@@ -165,29 +171,25 @@ fn a_loop_or_an_overflow_leads_to_a_debugger() {
 
 #[test]
 fn a_filter_without_a_test_names_similar_ones() {
-    let (output, text) = run_tests("overflow_its_stack", &[]);
-    assert_eq!(output.status.code(), Some(2), "{text}");
+    let text = run_tests("overflow_its_stack", &[], ERROR);
     let expected = "TEST=overflow_its_stack: no test name contains this text; \
                     similar: overflows_its_stack";
     assert!(text.starts_with(expected), "{text}");
 
     // A text that resembles no name gets some examples instead.
-    let (output, text) = run_tests("$(exit 0) '\"", &[]);
-    assert_eq!(output.status.code(), Some(2), "{text}");
+    let text = run_tests("$(exit 0) '\"", &[], ERROR);
     assert!(text.contains("no test name contains this text; there are "), "{text}");
 }
 
 /// The options for the back end and the seeds are passed on as environment variables.
 #[test]
 fn the_variables_reach_the_tests() {
-    let (output, text) = run_tests("misbehaving::prints_its_back_end", &["--backend", "threads"]);
-    assert_eq!(output.status.code(), Some(0), "{text}");
+    let text = run_tests("misbehaving::prints_its_back_end", &["--backend", "threads"], PASS);
     assert!(text.contains("the seed is None\n"), "{text}");
 
-    let (_, text) = run_tests("misbehaving::prints_its_back_end", &["--seed", "77"]);
+    let text = run_tests("misbehaving::prints_its_back_end", &["--seed", "77"], PASS);
     assert!(text.contains("the seed is Some(77)\n"), "{text}");
 
-    let (_, text) = run_tests("misbehaving::prints_its_back_end", &["--seeds", "5"]);
+    let text = run_tests("misbehaving::prints_its_back_end", &["--seeds", "5"], PASS);
     assert!(text.contains("prints_its_back_end: 5 seeds, 5 passed; 0 RPCs"), "{text}");
-    assert_ne!(misbehaving::VARIABLE, "");
 }

@@ -5,17 +5,20 @@ use std::fs;
 use super::{from_shell, text};
 
 /// The profile that a command asks cargo for.
-fn profile_of(arguments: &[&str], variables: &[(&str, &str)]) -> String {
-    build_of(arguments, variables).split(' ').next().unwrap().to_owned()
+fn profile_of(arguments: &[&str]) -> String {
+    cargo_arguments(arguments, &[]).split(' ').next().unwrap().to_owned()
 }
 
-/// Cargo's arguments, from the profile on. A shell stands in for cargo, so `cargo test …` runs
-/// the script `test`, which prints its arguments.
-fn build_of(arguments: &[&str], variables: &[(&str, &str)]) -> String {
+/// Runs `lab`, and returns what it passes to cargo after `--profile`, such as `dev … -p raft`.
+///
+/// Nothing is built, because `CARGO` names a shell. `cargo test …` thus becomes `sh test …`, which
+/// runs our script `test`, and that only prints its arguments.
+fn cargo_arguments(arguments: &[&str], variables: &[(&str, &str)]) -> String {
     let temporary = tempfile::tempdir().unwrap();
     let folder = temporary.path();
     fs::write(folder.join("test"), "echo \"$@\" >&2; exit 1").unwrap();
-    // `cargo metadata` lists the crates of this workspace.
+
+    // The script `metadata` calls the real cargo, so that `lab` sees the crates of this workspace.
     let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
     let metadata = format!("exec '{}' metadata \"$@\" --manifest-path '{manifest}'", env!("CARGO"));
     fs::write(folder.join("metadata"), metadata).unwrap();
@@ -32,7 +35,7 @@ fn build_of(arguments: &[&str], variables: &[(&str, &str)]) -> String {
 fn every_command_takes_a_part_in_the_same_ways() {
     for command in ["test", "sweep", "hunt", "determinism", "replay", "log", "figure"] {
         for part in [&["4a,4B"][..], &["4a", "4b"], &["--lab", "4a-4b"]] {
-            let build = build_of(&[&[command, "--test", "x"], part].concat(), &[]);
+            let build = cargo_arguments(&[&[command, "--test", "x"], part].concat(), &[]);
             assert!(build.ends_with(" -p kvraft -p rsm --test lab"), "{command}: {build}");
         }
     }
@@ -48,14 +51,15 @@ fn the_name_of_a_test_tells_what_to_build() {
         (&["test", "3", "RUN=-v -run '4A'"], " -p rsm --test lab"),
         (&["test", "a_length"], "=json-render-diagnostics"),
     ] {
-        let build = build_of(arguments, &[]);
+        let build = cargo_arguments(arguments, &[]);
         assert!(build.ends_with(packages), "{arguments:?}: {build}");
     }
 }
 
 #[test]
 fn only_optimised_lab_tests_get_mimalloc() {
-    let has_mimalloc = |arguments: &[&str]| build_of(arguments, &[]).contains("allocator/mimalloc");
+    let has_mimalloc =
+        |arguments: &[&str]| cargo_arguments(arguments, &[]).contains("allocator/mimalloc");
     assert!(has_mimalloc(&["sweep", "4c"]) && has_mimalloc(&["sweep", "kvraft"]));
     assert!(!has_mimalloc(&["test", "4c"]) && !has_mimalloc(&["sweep", "tally"]));
 }
@@ -63,23 +67,23 @@ fn only_optimised_lab_tests_get_mimalloc() {
 /// The profile `test` compiles quickly, and is used below 50 seeds.
 #[test]
 fn a_few_seeds_get_the_quick_build() {
-    assert_eq!(profile_of(&["test", "4c"], &[]), "test");
-    assert_eq!(profile_of(&["test", "4c", "--seeds", "49"], &[]), "test");
-    assert_eq!(profile_of(&["replay", "--lab", "4c", "--test", "speed_4c"], &[]), "test");
-    assert_eq!(profile_of(&["determinism", "--lab", "4c", "--seeds", "3"], &[]), "test");
+    assert_eq!(profile_of(&["test", "4c"]), "test");
+    assert_eq!(profile_of(&["test", "4c", "--seeds", "49"]), "test");
+    assert_eq!(profile_of(&["replay", "--lab", "4c", "--test", "speed_4c"]), "test");
+    assert_eq!(profile_of(&["determinism", "--lab", "4c", "--seeds", "3"]), "test");
 }
 
 /// In this workspace, `dev` is the optimised profile.
 #[test]
 fn many_seeds_get_the_optimised_build() {
-    assert_eq!(profile_of(&["test", "4c", "--seeds", "50"], &[]), "dev");
-    assert_eq!(profile_of(&["test", "4b"], &[("LAB_SEEDS", "100")]), "dev");
-    assert_eq!(profile_of(&["sweep", "--lab", "4c"], &[]), "dev");
-    assert_eq!(profile_of(&["hunt", "--lab", "4c", "--canary", "no"], &[]), "dev");
+    assert_eq!(profile_of(&["test", "4c", "--seeds", "50"]), "dev");
+    assert!(cargo_arguments(&["test", "4b"], &[("LAB_SEEDS", "100")]).starts_with("dev "));
+    assert_eq!(profile_of(&["sweep", "--lab", "4c"]), "dev");
+    assert_eq!(profile_of(&["hunt", "--lab", "4c", "--canary", "no"]), "dev");
 }
 
 #[test]
 fn the_profile_of_the_user_comes_first() {
-    assert_eq!(profile_of(&["test", "4c", "--seeds", "100", "--profile", "test"], &[]), "test");
-    assert_eq!(profile_of(&["sweep", "--lab", "4c", "--profile", "soak"], &[]), "soak");
+    assert_eq!(profile_of(&["test", "4c", "--seeds", "100", "--profile", "test"]), "test");
+    assert_eq!(profile_of(&["sweep", "--lab", "4c", "--profile", "soak"]), "soak");
 }

@@ -1,13 +1,14 @@
-//! `lab replay` and `lab log`.
+//! `lab replay`, which repeats one run, and `lab log`, which prints the run's events (its *trace*).
+//! A run is chosen by its seed, or by a *schedule*: a JSON file with a seed and a list of faults.
 //!
 //! The commands run the tests in [`misbehaving`](super::misbehaving), which go wrong as their names
-//! say under [`bad_seeds`]. They exit with 0 for a pass, 1 for a failure, and 2 for an error.
+//! say under [`bad_seeds`].
 
 use std::process::{Command, Output};
 
 use serde_json::{Value, json};
 
-use super::{assert_result, bad_seeds, from_make, good_seed, lab, text, this_binary};
+use super::{ERROR, FAIL, PASS, assert_result, bad_seeds, from_make, good_seed, text, this_binary};
 
 /// Runs `lab` with a folder of its own for logs and traces. Several tests replay the same test
 /// under the same seed, and would otherwise overwrite each other's files.
@@ -51,30 +52,30 @@ fn a_replay_repeats_one_run() {
     let lab = IsolatedLab::new();
     let good = good_seed().to_string();
     let passed = lab.run("replay", "misbehaving::panics", &["--seed", &good]);
-    assert_result(&passed, 0, &format!("panics seed {good}: pass; both runs are equal"));
+    assert_result(&passed, PASS, &format!("panics seed {good}: pass; both runs are equal"));
     assert!(text(&passed).starts_with("  log: "), "{}", text(&passed));
 
     let bad = bad_seeds()[0].to_string();
     let failed = lab.run("replay", "misbehaving::panics", &["--seed", &bad]);
-    assert_result(&failed, 1, &format!("panics seed {bad}: fail; both runs are equal"));
+    assert_result(&failed, FAIL, &format!("panics seed {bad}: fail; both runs are equal"));
 
     // Even a run that passes must have the expected trace hash.
     let wrong_hash = ["--seed", &good, "--expect", "0000000000000001"];
     let other = lab.run("replay", "misbehaving::panics", &wrong_hash);
-    assert_result(&other, 1, "NOT THE SAME RUN");
+    assert_result(&other, FAIL, "NOT THE SAME RUN");
 }
 
 #[test]
 fn a_run_that_differs_each_time_fails_its_replay() {
     let lab = IsolatedLab::new();
-    assert_result(&lab.run("replay", "counts_its_runs", &[]), 1, "NOT REPEATABLE");
+    assert_result(&lab.run("replay", "counts_its_runs", &[]), FAIL, "NOT REPEATABLE");
 }
 
 #[test]
 fn a_replay_needs_exactly_one_test() {
     let lab = IsolatedLab::new();
     let output = lab.run("replay", "misbehaving::", &[]);
-    assert_result(&output, 2, "matches several tests: misbehaving::aborts");
+    assert_result(&output, ERROR, "matches several tests: misbehaving::aborts");
 }
 
 #[test]
@@ -118,7 +119,7 @@ fn a_replay_that_crashes_still_has_a_log() {
     let lab = IsolatedLab::new();
     let seed = bad_seeds()[0].to_string();
     let output = lab.run("replay", "misbehaving::aborts", &["--seed", &seed]);
-    assert_result(&output, 1, "the test process exited during the run: aborted (signal 6)");
+    assert_result(&output, FAIL, "the test process exited during the run: aborted (signal 6)");
 
     let said = text(&output);
     let log = said.lines().find_map(|line| line.strip_prefix("  log: ")).unwrap();
@@ -145,10 +146,11 @@ fn a_log_in_columns() {
     }
 
     let output = lab.run("log", "no_such_test", &options);
-    assert_eq!(output.status.code(), Some(2), "{}", text(&output));
+    assert_eq!(output.status.code(), Some(ERROR), "{}", text(&output));
 }
 
 #[test]
 fn a_missing_trace_is_an_error() {
-    assert_result(&lab(&["log", "--file", "no such file"]), 2, "cannot read no such file");
+    let output = super::lab(&["log", "--file", "no such file"]);
+    assert_result(&output, ERROR, "cannot read no such file");
 }

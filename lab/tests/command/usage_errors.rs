@@ -1,27 +1,36 @@
 //! Errors in the use of the command. There must be only one error, before anything is built, and it
 //! must use the terms that the user typed.
 
-use super::{from_make, from_shell, text};
+use std::process::Command;
 
-/// [`from_make`] or [`from_shell`], which decides whether messages say `SEED=1` or `--seed 1`.
-type Start = fn(&[&str]) -> std::process::Command;
+use super::{ERROR, from_make, from_shell, text};
 
-/// Runs a command that must be refused with the exit code 2, and returns its one line of output.
-fn error(start: Start, arguments: &[&str], variables: &[(&str, &str)]) -> String {
-    let mut command = start(arguments);
-    // A build would fail with a different message.
-    let output = command.envs(variables.iter().copied()).env("CARGO", "/bin/false").output();
-    let output = output.unwrap();
-    assert_eq!(output.status.code(), Some(2), "{arguments:?}: {}", text(&output));
+/// Runs a command that must be refused, and returns its one line of output.
+#[track_caller]
+fn refusal(command: &mut Command) -> String {
+    // With this cargo, a command that got as far as a build would fail with a different message.
+    let output = command.env("CARGO", "/bin/false").output().unwrap();
     let text = text(&output);
+    assert_eq!(output.status.code(), Some(ERROR), "{command:?}: {text}");
     assert_eq!(text.lines().count(), 1, "{text}");
     text.trim_end().to_owned()
+}
+
+/// The error that a user of make sees, which spells options like `SEED=1`.
+#[track_caller]
+fn make_error(arguments: &[&str]) -> String {
+    refusal(&mut from_make(arguments))
+}
+
+/// The error that a user of `lab` itself sees, which spells options like `--seed 1`.
+#[track_caller]
+fn shell_error(arguments: &[&str]) -> String {
+    refusal(&mut from_shell(arguments))
 }
 
 #[test]
 fn invalid_values_are_rejected() {
     let range = |least| format!("must be a whole number from {least} to 18446744073709551615");
-    let make_error = |arguments: &[&str]| error(from_make, arguments, &[]);
 
     assert_eq!(make_error(&["test", "3a", "--seed", "abc"]), format!("SEED=abc: {}", range(0)));
     assert_eq!(make_error(&["test", "3a", "--seeds", "0"]), format!("SEEDS=0: {}", range(1)));
@@ -30,7 +39,7 @@ fn invalid_values_are_rejected() {
     assert_eq!(make_error(&["test", "3a", "--backend", "thread"]), threads);
     assert_eq!(make_error(&["sweep", "--lab", "3a", "--backend", "thread"]), threads);
 
-    let typed = error(from_shell, &["test", "3a", "--seed", "abc"], &[]);
+    let typed = shell_error(&["test", "3a", "--seed", "abc"]);
     assert_eq!(typed, format!("--seed abc: {}", range(0)));
 
     let minutes = make_error(&["sweep", "--lab", "3a", "--minutes", "-1"]);
@@ -43,38 +52,38 @@ fn invalid_values_are_rejected() {
 }
 
 #[test]
-fn parts_that_do_not_exist() {
+fn a_selection_without_valid_parts_is_rejected() {
     let parts =
         "1, 2, 3a, 3b, 3c, 3d, 4a, 4b, 4c, 5a, 5b, 5c, kv3a, kv3b, kvlimit1, nemesis or all";
-    let unknown = error(from_make, &["sweep", "--lab", "9"], &[]);
+    let unknown = make_error(&["sweep", "--lab", "9"]);
     assert_eq!(
         unknown,
         format!("LAB=9: there is no part 9: choose one of {parts}, a range or a list")
     );
 
-    let empty = error(from_shell, &["sweep", "--lab", "4c-3a"], &[]);
+    let empty = shell_error(&["sweep", "--lab", "4c-3a"]);
     assert_eq!(empty, "--lab 4c-3a: 4c-3a is an empty range");
-    assert_eq!(
-        error(from_shell, &["sweep"], &[]),
-        format!("no tests were selected: use --lab {parts}")
-    );
+    assert_eq!(shell_error(&["sweep"]), format!("no tests were selected: use --lab {parts}"));
+}
 
-    let merge = error(from_make, &["merge", "/nonexistent.json"], &[]);
+#[test]
+fn a_missing_report_is_named() {
+    let merge = make_error(&["merge", "/nonexistent.json"]);
     assert!(merge.starts_with("cannot read /nonexistent.json"), "{merge}");
 }
 
 /// If a subcommand's program is not installed, the error names that program.
 #[test]
-fn commands_that_are_not_installed() {
+fn a_missing_program_is_named() {
     let folder = super::temporary("alone");
     std::fs::create_dir_all(&folder).unwrap();
     let lab = folder.join("lab");
     std::fs::copy(env!("CARGO_BIN_EXE_lab"), &lab).unwrap();
 
     for (command, program) in [("grade", "staff"), ("explore", "lab-explore")] {
-        let output = std::process::Command::new(&lab).arg(command).current_dir(&folder).output();
+        let output = Command::new(&lab).arg(command).current_dir(&folder).output();
         let output = output.unwrap();
-        assert_eq!(output.status.code(), Some(2), "{}", text(&output));
+        assert_eq!(output.status.code(), Some(ERROR), "{}", text(&output));
         let advice = format!("cargo install --locked --git URL {program}\n");
         assert!(text(&output).ends_with(&advice), "{}", text(&output));
     }
@@ -83,19 +92,20 @@ fn commands_that_are_not_installed() {
 
 /// None of these mistakes starts a build, and the advice leads to a command that works.
 #[test]
-fn words_that_select_nothing() {
-    for (start, arguments, expected) in [
-        (from_shell as Start, &["test", "kvraf"][..], "kvraft, "),
-        (from_make, &["test", "snapshot"], "To select a test, use TEST=NAME"),
-        (from_shell, &["test", "4c", "speed", "size"], "only one name of a test can be given"),
-        (from_shell, &["test", "--endurance", "--exclude", "nothing"], "there is no such crate"),
-        (from_shell, &["test", "4c", "--unknown"], "unexpected argument '--unknown'"),
-        (from_shell, &["test", "-run", "3A", "--seeds", "0"], "--seeds 0: must be a whole number"),
-        (from_shell, &["watch", "4c", "SEEDS=0"], "--seeds 0: must be a whole number"),
+fn words_that_select_nothing_get_advice() {
+    for (mut command, expected) in [
+        (from_shell(&["test", "kvraf"]), "kvraft, "),
+        (from_make(&["test", "snapshot"]), "To select a test, use TEST=NAME"),
+        (from_shell(&["test", "4c", "speed", "size"]), "only one name of a test can be given"),
+        (from_shell(&["test", "--endurance", "--exclude", "nothing"]), "there is no such crate"),
+        (from_shell(&["test", "4c", "--unknown"]), "unexpected argument '--unknown'"),
+        (from_shell(&["test", "-run", "3A", "--seeds", "0"]), "--seeds 0: must be a whole number"),
+        (from_shell(&["watch", "4c", "SEEDS=0"]), "--seeds 0: must be a whole number"),
     ] {
-        let output = start(arguments).output().unwrap();
+        let output = command.output().unwrap();
         let said = text(&output);
-        assert!(output.status.code() == Some(2) && said.contains(expected), "{said}");
+        assert!(output.status.code() == Some(ERROR) && said.contains(expected), "{said}");
+        // Clap's own tip, to put `--` before an unknown option, would not work here.
         assert!(!said.contains("-- --"), "{said}");
     }
 }
@@ -116,24 +126,26 @@ fn a_key_with_a_byte_order_mark_gets_a_warning() {
 }
 
 #[test]
-fn outputs_that_cannot_be_written() {
-    let json = error(from_make, &["sweep", "--lab", "3a", "--json", "/nonexistent/x.json"], &[]);
+fn unwritable_outputs_are_rejected() {
+    let json = make_error(&["sweep", "--lab", "3a", "--json", "/nonexistent/x.json"]);
     assert!(json.starts_with("cannot write /nonexistent/x.json: "), "{json}");
 
-    let summary = [("LAB_SUMMARY", "/nonexistent/x.jsonl")];
-    let summary = error(from_make, &["test", "3a"], &summary);
+    let summary = refusal(from_make(&["test", "3a"]).env("LAB_SUMMARY", "/nonexistent/x.jsonl"));
     assert!(
         summary.starts_with("LAB_SUMMARY=/nonexistent/x.jsonl: cannot be written"),
         "{summary}"
     );
+}
 
-    let seed = error(from_make, &["test", "3a"], &[("LAB_SEED", "x")]);
+#[test]
+fn an_invalid_environment_variable_is_rejected() {
+    let seed = refusal(from_make(&["test", "3a"]).env("LAB_SEED", "x"));
     assert!(seed.starts_with("LAB_SEED must be a whole number"), "{seed}");
 }
 
 /// After a failed build, the error of the compiler is the end of the output.
 #[test]
 fn a_build_error_fails_the_command() {
-    let build = error(from_make, &["test", "3a"], &[]);
+    let build = make_error(&["test", "3a"]);
     assert_eq!(build, "the tests could not be built");
 }

@@ -7,6 +7,7 @@
 //! - `plan` is the schedule, and `D` is the data of its run.
 //! - `width` and `height` are the size of the last drawing, and `waiting` says that another is due.
 //! - `time(x)` is the time at a pixel, in nanoseconds. The lanes begin at the pixel `GUTTER`.
+//! - `running` and `next` are the requests for a run that are in flight and queued.
 //! - `$(id)` finds an element.
 
 use std::fs;
@@ -50,21 +51,48 @@ fn the_scene_opens_on_its_story() {
         assert!(story.contains(words), "{words} in {story}");
     }
 
-    for claim in [
-        // Neither the comparison with the first run nor the selection in it remains.
-        "split === null && $('details').textContent === describe(null)",
-        // The steps of the story are drawn, and the last of the five lanes fits.
-        "steps.filter((step) => step.t > time(GUTTER)).every((step) => step.at)",
-        "y(4) + laneHeight(lanes[4]) <= height",
-        // Heartbeats are hidden unless the story mentions them, and the legend names the votes.
-        "!calls.some((call) => call.heartbeat && shown(call) && !mentioned.has(call))",
-        "$('arrows').innerText.includes('RequestVote')",
-        // Few buttons are visible.
-        "[...document.querySelectorAll('header button')].filter((b) => b.offsetWidth).length < 12",
-    ] {
-        assert_eq!(page.value(claim), true, "{claim}");
-    }
+    assert_first_run_is_forgotten(&mut page);
+    assert_story_is_drawn(&mut page);
+    assert_little_else_is_shown(&mut page);
     page.assert_no_script_errors();
+}
+
+fn assert_first_run_is_forgotten(page: &mut Page) {
+    assert_holds(page, "no comparison of runs remains", "split === null");
+    assert_holds(page, "nothing is selected", "$('details').textContent === describe(null)");
+}
+
+fn assert_story_is_drawn(page: &mut Page) {
+    assert_holds(
+        page,
+        "each step in view has a place in the drawing",
+        "steps.filter((step) => step.t > time(GUTTER)).every((step) => step.at)",
+    );
+    assert_holds(page, "the last of the five lanes fits", "y(4) + laneHeight(lanes[4]) <= height");
+    assert_holds(
+        page,
+        "the legend names the votes",
+        "$('arrows').innerText.includes('RequestVote')",
+    );
+}
+
+fn assert_little_else_is_shown(page: &mut Page) {
+    assert_holds(
+        page,
+        "heartbeats are hidden unless the story mentions them",
+        "!calls.some((call) => call.heartbeat && shown(call) && !mentioned.has(call))",
+    );
+    assert_holds(
+        page,
+        "few buttons are visible",
+        "[...document.querySelectorAll('header button')].filter((b) => b.offsetWidth).length < 12",
+    );
+}
+
+/// Asserts a `claim` about the page, which the JavaScript `condition` expresses.
+#[track_caller]
+fn assert_holds(page: &mut Page, claim: &str, condition: &str) {
+    assert_eq!(page.value(condition), true, "{claim}: {condition}");
 }
 
 #[test]
@@ -146,6 +174,7 @@ fn the_picture_in_the_documents_as_recorded() {
     assert!(picture.starts_with(b"\x89PNG") && picture.len() < 200_000, "{} bytes", picture.len());
 }
 
+/// Decodes a screenshot, which the browser sends in Base64. Padding is ignored.
 fn decode_base64(text: &str) -> Vec<u8> {
     const DIGITS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let digits: Vec<u32> = text.chars().filter_map(|c| Some(DIGITS.find(c)? as u32)).collect();

@@ -1,0 +1,66 @@
+//! Runs the program of a generated service as three servers on this machine.
+//!
+//! The same program issues the certificates (`certs`), serves (`serve`) and acts as a client
+//! (`call`). [`Servers`] provides the ports and folders, and owns the processes.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use rig::Servers;
+
+use super::run_ok;
+
+/// How long a real server may take to start on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Real processes of the tutorial's service, which talk over TLS. Their ids start at 1.
+pub(super) struct Cluster {
+    program: PathBuf,
+    pub servers: Servers,
+}
+
+impl Cluster {
+    pub(super) const SIZE: usize = 3;
+
+    pub(super) fn start(program: &Path) -> Cluster {
+        let servers = Servers::start("stock", TIMEOUT, |servers| {
+            let mut issue = Command::new(program);
+            issue.arg("certs").arg(certificates(servers));
+            run_ok(issue.args(["--cluster", &servers.members(1..=Self::SIZE)]));
+            for id in 1..=Self::SIZE {
+                spawn_server(program, servers, id);
+            }
+        });
+        Cluster { program: program.to_owned(), servers }
+    }
+
+    /// Starts a killed server again, and waits for its first line, which must say that it listens.
+    pub(super) fn restart(&self, id: usize) {
+        spawn_server(&self.program, &self.servers, id);
+        let line = self.servers.process(id).line_with("", TIMEOUT).unwrap_or_default();
+        assert!(line.starts_with(&format!("server {id} listens at ")), "{line}");
+    }
+
+    /// The value of the option `--cluster`.
+    pub(super) fn members(&self) -> String {
+        self.servers.members(1..=Self::SIZE)
+    }
+
+    /// Sends a request in JSON, and returns the reply.
+    pub(super) fn call(&self, request: &str) -> String {
+        let mut call = Command::new(&self.program);
+        call.args(["call", "--cluster", &self.members(), request]);
+        run_ok(call.arg("--tls").arg(certificates(&self.servers))).trim_end().to_owned()
+    }
+}
+
+fn spawn_server(program: &Path, servers: &Servers, id: usize) {
+    let mut server = Command::new(program);
+    server.arg("serve").args(servers.options(id, Cluster::SIZE));
+    servers.spawn(id, server.arg("--tls").arg(certificates(servers)));
+}
+
+pub(super) fn certificates(servers: &Servers) -> PathBuf {
+    servers.folder.join("certs")
+}

@@ -1,0 +1,129 @@
+//! A scratch copy of this workspace, in which a test can create a service with `lab new-service`,
+//! and then build and test it.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+use std::process::Command;
+
+use serde_json::Value;
+
+use super::{repository, run_expecting, run_ok};
+use crate::{ERROR, from_make};
+
+/// A workspace with links to the crates of this one, and a separate folder for services. It is in
+/// the target folder and uses the same build settings, so only the new service is compiled.
+pub(super) struct Workspace {
+    pub folder: PathBuf,
+    /// Cargo's target folder, which is shared with the real workspace.
+    pub target: PathBuf,
+}
+
+impl Workspace {
+    pub(super) fn new(name: &str) -> Workspace {
+        // This program is `target/debug/deps/command-…`.
+        let target = std::env::current_exe().unwrap().ancestors().nth(3).unwrap().to_owned();
+        let folder = target.join(format!("test-{name}"));
+        // A test that was killed may have left the folder behind.
+        let _ = fs::remove_dir_all(&folder);
+        fs::create_dir_all(folder.join("services")).unwrap();
+
+        // The tests of kvd depend on both services.
+        for service in ["services/tally", "services/jobs"] {
+            symlink(repository().join(service), folder.join(service)).unwrap();
+        }
+
+        // Files are copied instead of linked, because cargo will change the lock file.
+        for entry in fs::read_dir(repository()).unwrap().map(Result::unwrap) {
+            let name = entry.file_name();
+            if entry.file_type().unwrap().is_file() {
+                fs::copy(entry.path(), folder.join(name)).unwrap();
+            } else if !matches!(name.to_str(), Some(".git" | "target" | "services")) {
+                symlink(entry.path(), folder.join(name)).unwrap();
+            }
+        }
+        Workspace { folder, target }
+    }
+
+    /// The command behind `make new-service NAME=…`.
+    pub(super) fn new_service(&self, name: &str) -> Command {
+        let mut lab = from_make(&["new-service", name]);
+        lab.current_dir(&self.folder);
+        lab
+    }
+
+    /// Asserts that a service of this name is refused, and returns the error message.
+    #[track_caller]
+    pub(super) fn expect_refusal(&self, name: &str) -> String {
+        run_expecting(ERROR, &mut self.new_service(name)).trim_end().to_owned()
+    }
+
+    pub(super) fn apply_patch(&self, patch: &str) {
+        let path = self.folder.join("page.patch");
+        fs::write(&path, patch).unwrap();
+
+        // The folder is inside a repository but does not belong to it.
+        let mut git = Command::new("git");
+        git.current_dir(&self.folder).env("GIT_CEILING_DIRECTORIES", &self.target);
+        run_ok(git.arg("apply").arg(&path));
+    }
+
+    /// Builds the server and the tests of a service. Runs the tests, and returns their output.
+    pub(super) fn run_tests(&self, service: &str) -> String {
+        let mut build = self.cargo("test", service);
+        build.args(["--no-run", "--message-format=json"]);
+        if is_workspace_build() {
+            build.args(["--test", "lab"]);
+        } else {
+            build.args(["--package", service, "--tests"]);
+        }
+        let messages = run_ok(&mut build);
+
+        let source = format!("services/{service}/tests/lab/main.rs");
+        let executable = messages.lines().find_map(|line| executable_built_from(line, &source));
+        let mut tests = Command::new(executable.expect("the service has tests"));
+        run_ok(tests.current_dir(&self.folder).arg("--nocapture").env_remove("LAB_SEEDS"))
+    }
+
+    /// Builds the example client of a service, and returns the command that starts it.
+    pub(super) fn build_client(&self, service: &str) -> Command {
+        let example = format!("{service}_client");
+        let mut build = self.cargo("build", service);
+        build.args(["--profile", "test", "--example", &example]);
+        if !is_workspace_build() {
+            build.args(["--package", service]);
+        }
+        run_ok(&mut build);
+        Command::new(self.target.join("debug/examples").join(example))
+    }
+
+    /// A cargo command with the feature that the programs of `service` require.
+    fn cargo(&self, subcommand: &str, service: &str) -> Command {
+        let mut cargo = lab::binaries::cargo();
+        cargo.current_dir(&self.folder).env("CARGO_TARGET_DIR", &self.target);
+        cargo.args([subcommand, "--offline", "--features", &format!("{service}/daemon")]);
+        cargo
+    }
+}
+
+impl Drop for Workspace {
+    fn drop(&mut self) {
+        // This removes the links without following them.
+        let _ = fs::remove_dir_all(&self.folder);
+    }
+}
+
+/// Whether this test was built with the whole workspace. A service must be built in the same way,
+/// or cargo would select other features for its dependencies and compile them again.
+fn is_workspace_build() -> bool {
+    std::env::var("LAB_BUILD").is_ok_and(|build| build == "workspace")
+}
+
+/// The program that a JSON message of cargo announces, if its main file is `source`.
+fn executable_built_from(message: &str, source: &str) -> Option<String> {
+    let message: Value = serde_json::from_str(message).ok()?;
+    if !message["target"]["src_path"].as_str()?.ends_with(source) {
+        return None;
+    }
+    message["executable"].as_str().map(str::to_owned)
+}
