@@ -163,12 +163,21 @@ pub(crate) fn seconds_to_nanos(seconds: Option<f64>) -> Result<Option<u64>> {
     }
 }
 
+/// The width that `COLUMNS` gives, or else that of the terminal to which the log is printed.
 fn width_of_terminal() -> Option<usize> {
     let columns = std::env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
-    // Reads the size, such as `24 80`, of the terminal on standard input.
-    let size = || {
-        let size = Command::new("stty").arg("size").stderr(Stdio::null()).output().ok()?.stdout;
-        String::from_utf8(size).ok()?.split_whitespace().nth(1)?.parse().ok()
-    };
-    columns.or_else(size).filter(|width| *width > 0)
+    columns.or_else(width_of_stdout).filter(|width| *width > 0)
+}
+
+/// `None` for a file or a pipe, whose contents should not depend on the size of the user's window.
+fn width_of_stdout() -> Option<usize> {
+    if !io::stdout().is_terminal() {
+        return None;
+    }
+
+    // `stty size` prints the rows and columns, such as `24 80`, of the terminal on its stdin.
+    let mut stty = Command::new("stty");
+    stty.arg("size").stdin(io::stdout()).stderr(Stdio::null());
+    let size = String::from_utf8(stty.output().ok()?.stdout).ok()?;
+    size.split_whitespace().nth(1)?.parse().ok()
 }

@@ -10,6 +10,8 @@ mod exit_status;
 mod help;
 mod hunt;
 mod last_run;
+#[cfg(target_os = "linux")]
+mod log_width;
 #[cfg(unix)]
 mod make;
 mod merge;
