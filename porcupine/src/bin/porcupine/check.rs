@@ -19,7 +19,7 @@ use crate::arguments::{CheckArgs, ModelName};
 use crate::exit::Exit;
 use crate::file_model::FileModel;
 use crate::output::{self, Summary};
-use crate::source::Progress;
+use crate::progress_line::ProgressLine;
 use crate::watchdog::Watchdog;
 use crate::{initial, weaker};
 
@@ -33,23 +33,13 @@ pub(crate) struct Check<'a> {
     /// Where to write the page, if this file gets one.
     pub(crate) html: Option<&'a Path>,
     pub(crate) annotations: &'a [Annotation],
-    pub(crate) progress: Progress,
+    pub(crate) progress: ProgressLine,
     pub(crate) watchdog: &'a Watchdog,
     /// Lines such as `owner 3 is "alice"`, which map numbers in the output to names in the file.
     pub(crate) legend: Vec<String>,
 }
 
 impl Check<'_> {
-    fn options<'a>(&self, stop: &'a (dyn Fn() -> bool + Sync)) -> Options<'a> {
-        let settings = &self.args.settings;
-        let cores = || std::thread::available_parallelism().map_or(1, |cores| cores.get());
-        // Stop the search before the watchdog would kill the process, so that the other partitions
-        // and files still get their verdicts.
-        let memory = settings.memory.map(|memory| memory / 4 * 3);
-        let budget = Budget { steps: settings.steps, memory, stop: Some(stop) };
-        Options { threads: settings.threads.unwrap_or_else(cores), budget, ..Options::default() }
-    }
-
     /// Returns the verdict without printing anything.
     pub(crate) fn verdict<M: Model + Clone>(
         &self,
@@ -101,41 +91,73 @@ impl Check<'_> {
             notes,
             legend: &self.legend,
         };
-        self.publish(model, &summary, &output::verdict(model, &summary))?;
+        self.publish(model, &summary, &output::verdict_text(model, &summary))?;
 
         // Add the details of a violation, cheapest first.
-        let mut explanation = None;
-        if report.verdict() == Verdict::Illegal {
-            let weaker = weaker::check(model, operations, &options.budget)?;
-            summary.weaker = Some(weaker);
-            self.publish(model, &summary, &output::indented(&weaker.text()))?;
-
-            if self.args.settings.init.is_none() {
-                let hint = initial::hint(model, name, history, &report).unwrap_or_default();
-                self.publish(model, &summary, &output::indented(&hint))?;
-            }
-
-            if self.wants_explanation() {
-                explanation = explain_with_failed(model, operations, failed, &options)?;
-            }
-            if self.args.explain {
-                summary.explanation = explanation.as_ref();
-                let text = summary.explanation.map_or(NO_EXPLANATION, |found| &found.text);
-                self.publish(model, &summary, &output::indented(text))?;
-            }
+        let is_illegal = report.verdict() == Verdict::Illegal;
+        if is_illegal {
+            self.publish_hints(model, &mut summary, &options.budget)?;
+        }
+        let explanation = if is_illegal && self.wants_explanation() {
+            explain_with_failed(model, operations, failed, &options)?
+        } else {
+            None
+        };
+        if is_illegal && self.args.explain {
+            summary.explanation = explanation.as_ref();
+            let text = summary.explanation.map_or(NO_EXPLANATION, |found| &found.text);
+            self.publish(model, &summary, &output::indented(text))?;
         }
 
-        if let Some(html) = self.html {
+        if let Some(path) = self.html {
             let page = self.render_page(model, &summary, explanation.as_ref(), &options)?;
-            std::fs::write(html, page)
-                .with_context(|| format!("cannot write {}", html.display()))?;
-            let message = format!("{}: wrote {}", self.file.display(), html.display());
-            self.publish(model, &summary, &format!("{}\n", one_line(&message)))?;
+            self.publish_page(model, &summary, path, page)?;
         }
+        self.finish(model, &summary)
+    }
 
-        let exit = if self.args.show { Exit::Passed } else { self.exit_so_far(&report) };
-        let json = if self.args.json { output::json(model, &summary) } else { String::new() };
-        self.watchdog.print(&json, exit, String::new())?;
+    /// Publishes what hints at the cause of a violation: which weaker guarantees still hold, and
+    /// whether the user may have forgotten `--init`.
+    fn publish_hints<M: Model<Input: Clone, Output: Clone> + Clone>(
+        &self,
+        model: &FileModel<'_, M>,
+        summary: &mut Summary<'_, M::Input, M::Output>,
+        budget: &Budget<'_>,
+    ) -> Result<()> {
+        let weaker = weaker::check(model, &summary.history.operations, budget)?;
+        summary.weaker = Some(weaker);
+        self.publish(model, summary, &output::indented(&weaker.text()))?;
+
+        if self.args.settings.init.is_none() {
+            let hint = initial::hint(model, summary.model, summary.history, summary.report);
+            self.publish(model, summary, &output::indented(&hint.unwrap_or_default()))?;
+        }
+        Ok(())
+    }
+
+    /// Writes the HTML page to `path`, and tells the user.
+    fn publish_page<M: Model>(
+        &self,
+        model: &M,
+        summary: &Summary<'_, M::Input, M::Output>,
+        path: &Path,
+        page: String,
+    ) -> Result<()> {
+        std::fs::write(path, page).with_context(|| format!("cannot write {}", path.display()))?;
+        let message = format!("{}: wrote {}", self.file.display(), path.display());
+        Ok(self.publish(model, summary, &format!("{}\n", one_line(&message)))?)
+    }
+
+    /// Prints the complete JSON object, if one was requested, and returns the file's exit status.
+    fn finish<M: Model>(
+        &self,
+        model: &M,
+        summary: &Summary<'_, M::Input, M::Output>,
+    ) -> Result<Exit> {
+        let exit = if self.args.show { Exit::Passed } else { self.exit_so_far(summary.report) };
+        let json =
+            if self.args.json { output::json::results(model, summary) } else { String::new() };
+        self.watchdog.print(&json, exit)?;
         Ok(exit)
     }
 
@@ -151,9 +173,10 @@ impl Check<'_> {
     ) -> std::io::Result<()> {
         let exit = self.exit_so_far(summary.report);
         if self.args.json {
-            self.watchdog.print("", exit, output::json(model, summary))
+            self.watchdog.defer(output::json::results(model, summary), exit);
+            Ok(())
         } else {
-            self.watchdog.print(text, exit, String::new())
+            self.watchdog.print(text, exit)
         }
     }
 
@@ -170,6 +193,17 @@ impl Check<'_> {
         }
     }
 
+    /// Translates the command line into options for the checker, which polls `stop`.
+    fn options<'a>(&self, stop: &'a (dyn Fn() -> bool + Sync)) -> Options<'a> {
+        let settings = &self.args.settings;
+        let cores = || std::thread::available_parallelism().map_or(1, |cores| cores.get());
+        // The search gets three quarters of the memory. It thus stops before the watchdog would
+        // kill the process, so that the other partitions and files still get their verdicts.
+        let memory = settings.memory.map(|memory| memory / 4 * 3);
+        let budget = Budget { steps: settings.steps, memory, stop: Some(stop) };
+        Options { threads: settings.threads.unwrap_or_else(cores), budget, ..Options::default() }
+    }
+
     /// Checks the history, and measures how long that takes.
     #[expect(clippy::disallowed_methods, reason = "a command says how long it took")]
     fn timed_check<M: Model>(
@@ -178,6 +212,7 @@ impl Check<'_> {
         history: &History<M::Input, M::Output>,
         options: &Options<'_>,
     ) -> Result<(Report, Duration)> {
+        // The JSON output has a verdict for every partition, even after one has proved illegal.
         let check = if self.args.json { check_partitions } else { check_operations };
         let begin = Instant::now();
         let checked = check(model, &history.operations, options);
@@ -233,8 +268,6 @@ impl Check<'_> {
 
 /// Adds the line of the offending entry to an error. `lines` has the line of each entry.
 fn with_line(error: HistoryError, lines: &[u32]) -> anyhow::Error {
-    match (error.entry(), anyhow::Error::new(error)) {
-        (Some(entry), error) => error.context(format!("line {} (entry {entry})", lines[entry])),
-        (None, error) => error,
-    }
+    let Some(entry) = error.entry() else { return error.into() };
+    anyhow::Error::new(error).context(format!("line {} (entry {entry})", lines[entry]))
 }

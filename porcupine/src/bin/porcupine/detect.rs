@@ -2,6 +2,9 @@
 //!
 //! The names of the functions usually settle it. Where models share their names, as a counter and a
 //! set share `add` and `read`, the arguments and answers decide.
+//!
+//! Jepsen writes the values of a history with several objects as `[key value]`. Such a file has its
+//! keys *inside*, and they must be removed before a value is examined.
 
 use anyhow::{Error, Result, anyhow, bail};
 use porcupine::formats::{Outcome, Readable, Record, Records, Value, keys_are_inside, nearest};
@@ -38,8 +41,10 @@ pub(crate) fn detect_model(file: &Records) -> Result<ModelName> {
         MODELS.into_iter().find(|(_, known)| functions.iter().all(|name| known.contains(name)));
     let Some((model, _)) = first_match else { return Err(no_model_error(records, &functions)) };
 
+    // The first match may stand for several models that have these functions.
     Ok(match model {
         ModelName::AppendKv if !functions.contains(&"append") => kind_of_store(file),
+        // A bank without transfers has only reads, which return the balance of each account.
         ModelName::Register if functions == ["read"] && records.iter().any(returns_map) => {
             ModelName::Bank
         }
@@ -89,6 +94,30 @@ fn counter_or_set(file: &Records) -> Result<ModelName> {
     }
 }
 
+/// Detects the kind of lock. It has owners if the calls name them, is a lease if releases name the
+/// tokens that acquires returned, and is otherwise a plain mutex.
+fn kind_of_lock(file: &Records) -> ModelName {
+    let keys_inside = keys_are_inside::<Mutex>(file);
+    let has_name = |record: &Record| is_name(without_key(&record.value, keys_inside));
+
+    // If a release names nobody, the argument of an acquire may be anything, such as a duration.
+    if calls_of(file, "acquire").any(has_name) && calls_of(file, "release").all(has_name) {
+        return ModelName::Lock;
+    }
+
+    let answers = calls_of(file, "acquire").filter_map(answer);
+    let max_token = answers.filter_map(|answer| without_key(answer, keys_inside).as_int()).max();
+    let has_tokens = match max_token {
+        None => false,
+        // Without any releases, answers of 0 and 1 might just mean no and yes.
+        Some(token) if calls_of(file, "release").next().is_none() => token > 1,
+        Some(_) => calls_of(file, "release").any(has_name),
+    };
+    if has_tokens { ModelName::Lease } else { ModelName::Mutex }
+}
+
+// ---- examining records ----
+
 fn calls_of<'a>(file: &'a Records, function: &str) -> impl Iterator<Item = &'a Record> {
     file.records.iter().filter(move |record| &*record.function == function)
 }
@@ -110,7 +139,7 @@ fn has_version(record: &Record) -> bool {
         Outcome::Named { name, .. } => return name.starts_with("Err"),
         Outcome::Failed { .. } | Outcome::Unknown => &Value::Nil,
     };
-    [&record.value, answer].into_iter().any(|value| strip_key(value).get("version").is_some())
+    [&record.value, answer].into_iter().any(|value| second_if_pair(value).get("version").is_some())
 }
 
 /// The answer of an operation that happened.
@@ -123,37 +152,15 @@ fn answer(record: &Record) -> Option<&Value> {
 
 /// Returns a value without its key, if the file has its keys inside the values.
 pub(crate) fn without_key(value: &Value, keys_inside: bool) -> &Value {
-    if keys_inside { strip_key(value) } else { value }
+    if keys_inside { second_if_pair(value) } else { value }
 }
 
 /// Returns the second element of a `[key value]` pair, and any other value whole.
-fn strip_key(value: &Value) -> &Value {
+fn second_if_pair(value: &Value) -> &Value {
     value.as_pair().map_or(value, |(_, value)| value)
 }
 
 /// Whether a value may name an owner or a token.
 fn is_name(value: &Value) -> bool {
     value.as_int().is_some() || value.as_name().is_some_and(|name| !name.is_empty())
-}
-
-/// Detects the kind of lock. It has owners if the calls name them, is a lease if releases name the
-/// tokens that acquires returned, and is otherwise a plain mutex.
-fn kind_of_lock(file: &Records) -> ModelName {
-    let keys_inside = keys_are_inside::<Mutex>(file);
-    let has_name = |record: &Record| is_name(without_key(&record.value, keys_inside));
-
-    // If a release names nobody, the argument of an acquire may be anything, such as a duration.
-    if calls_of(file, "acquire").any(has_name) && calls_of(file, "release").all(has_name) {
-        return ModelName::Lock;
-    }
-
-    let answers = calls_of(file, "acquire").filter_map(answer);
-    let max_token = answers.filter_map(|answer| without_key(answer, keys_inside).as_int()).max();
-    let has_tokens = match max_token {
-        None => false,
-        // Without any releases, answers of 0 and 1 might just mean no and yes.
-        Some(token) if calls_of(file, "release").next().is_none() => token > 1,
-        Some(_) => calls_of(file, "release").any(has_name),
-    };
-    if has_tokens { ModelName::Lease } else { ModelName::Mutex }
 }

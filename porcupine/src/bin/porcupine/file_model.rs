@@ -1,15 +1,18 @@
 //! The model with which the command checks a file.
+//!
+//! The library expects that a call without a return is the last one of its client. In a file, the
+//! client usually continues after such a timeout, so the command wraps every model in a
+//! [`FileModel`], which allows that.
 
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use porcupine::{Model, Outlook, Partition, Step, Written};
 
-/// Wraps a model for histories as they appear in files, where a client may continue after a call
-/// that timed out.
+/// Behaves like the model `M`, except that clients may continue after a timeout.
 ///
-/// It can also measure the bytes that it copies. Each step copies a state, so the number of steps
-/// alone does not reflect the work.
+/// The checks of weaker guarantees also use the wrapper to limit their work. Each step copies a
+/// state, so the number of steps alone does not reflect that work, and they count the copied bytes.
 pub(crate) struct FileModel<'a, M> {
     model: M,
     /// The total size of the states that steps have created, in bytes, if it is being measured.
@@ -49,6 +52,8 @@ impl<M: Model> Model for FileModel<'_, M> {
         step
     }
 
+    /// A model may return a copy of itself that is tuned to one history. That copy needs the same
+    /// wrapper.
     fn informed(&self, history: &[porcupine::Operation<M::Input, M::Output>]) -> Option<Self> {
         self.model
             .informed(history)

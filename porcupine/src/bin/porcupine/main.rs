@@ -12,6 +12,8 @@ mod file_model;
 mod initial;
 mod models;
 mod output;
+mod owners;
+mod progress_line;
 mod source;
 mod watchdog;
 mod weaker;
@@ -29,7 +31,8 @@ use crate::arguments::{Action, CheckArgs, Command};
 use crate::check::Check;
 use crate::exit::Exit;
 use crate::models::read_and_check;
-use crate::source::{Progress, history_file, open};
+use crate::progress_line::ProgressLine;
+use crate::source::{history_file, open};
 use crate::watchdog::{INTERRUPTED, Watchdog};
 
 /// If the first argument is none of these, the subcommand defaults to `check`.
@@ -106,7 +109,8 @@ fn run(args: &CheckArgs) -> Exit {
             Err(error) => {
                 let error = format!("{error:#}");
                 eprintln!("{}", one_line(&format!("{}: {error}", file.display())));
-                let json = if args.json { output::error(file, &error) } else { String::new() };
+                let json =
+                    if args.json { output::json::error(file, &error) } else { String::new() };
                 watchdog.end_file(Exit::CannotRun, &json);
             }
         }
@@ -126,7 +130,7 @@ fn input_overwritten_by_page(args: &CheckArgs) -> Option<&PathBuf> {
 }
 
 fn read_annotations(file: &Path) -> Result<Vec<Annotation>> {
-    let read = || anyhow::Ok(annotations(open(file, &Progress::new(file))?)?);
+    let read = || anyhow::Ok(annotations(open(file, &ProgressLine::new(file))?)?);
     read().with_context(|| file.display().to_string())
 }
 
@@ -138,7 +142,7 @@ fn check_file(
     watchdog: &Watchdog,
 ) -> Result<Exit> {
     let path = history_file(file)?;
-    let progress = Progress::new(&path);
+    let progress = ProgressLine::new(&path);
     watchdog.set_progress_bar(progress.bar());
     let from = open(&path, &progress)?;
     let check = Check { file, args, html, annotations, progress, watchdog, legend: Vec::new() };

@@ -4,35 +4,27 @@
 //! `--model` or from those records, so [`ParsedFile::check`] has one arm for each. It converts the
 //! records to that model's operations, and hands them to the generic [`Check`].
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io::{BufRead, Read as _};
-use std::mem::discriminant;
+use std::io::BufRead;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Result, bail};
 use porcupine::formats::{
-    Format, History, KeyedHistory, Notes, Outcome, Readable, Record, Records, Renames, Rules,
-    Value, balances, failed_calls, history_with_notes, keyed_history_with_notes, keys_are_inside,
-    one_list_each,
+    History, KeyedHistory, Notes, Outcome, Readable, Record, Records, Rules, Value, failed_calls,
+    history_with_notes, keyed_history_with_notes, keys_are_inside, one_list_each,
 };
 use porcupine::models::{
     AppendKv, Bank, Counter, Keyed, Lease, ListAppend, Lock, MultiRegister, Mutex, PriorityQueue,
     Queue, ReentrantLock, Register, Set, VersionedKv, keyed,
 };
 use porcupine::workloads::{Direct, KeyValue, LeaseWithGaps};
-use porcupine::{Model, Operation, Verdict, unused_clients};
+use porcupine::{Model, Operation, Verdict};
 
-use crate::arguments::{FailedCas, FormatName, Keys, ModelName, Settings};
+use crate::arguments::{FailedCas, Keys, ModelName, Settings};
 use crate::check::Check;
-use crate::detect::{detect_model, without_key};
+use crate::detect::detect_model;
 use crate::exit::Exit;
+use crate::source::read_records;
+use crate::{initial, owners};
 
-/// The format is detected from this many bytes at the start of the file, if they are enough.
-const DETECTION_BYTES: usize = 1 << 16;
-/// The legend in the output lists the names of at most this many lock owners.
-const MAX_LISTED_OWNERS: usize = 16;
-
-/// If the format cannot be detected, the error quotes this many characters.
-const QUOTED_CHARS: usize = 40;
 /// The models that accept `--init`.
 const MODELS_WITH_INIT: [ModelName; 4] =
     [ModelName::Register, ModelName::MultiRegister, ModelName::Counter, ModelName::Bank];
@@ -61,46 +53,9 @@ pub(crate) fn read_and_check(
     ParsedFile { model_name: name, records, settings, notes, check }.check()
 }
 
-/// Parses a file, in the format that the user has named or else in the one that it appears to have.
-fn read_records(
-    mut from: Box<dyn BufRead>,
-    settings: &Settings,
-    notes: &mut Notes,
-) -> Result<Records> {
-    let mut beginning = Vec::new();
-    from.by_ref()
-        .take(DETECTION_BYTES as u64)
-        .read_to_end(&mut beginning)
-        .context("cannot read it")?;
-    if settings.format.is_none() && Format::detect(&beginning).is_none() {
-        // A log may begin with any number of unrelated lines, so detect the format from the whole
-        // file instead.
-        from.read_to_end(&mut beginning).context("cannot read it")?;
-    }
-
-    let format = match settings.format {
-        Some(FormatName::Jsonl) => Format::JsonLines,
-        Some(FormatName::Edn) => Format::Edn,
-        Some(FormatName::Txt) => Format::Txt,
-        Some(FormatName::Log) => Format::Log,
-        None if beginning.trim_ascii().is_empty() => Format::JsonLines,
-        None => Format::detect(&beginning).with_context(|| {
-            let excerpt = String::from_utf8_lossy(&beginning);
-            let excerpt: String = excerpt.trim().chars().take(QUOTED_CHARS).collect();
-            format!("line 1: cannot detect the format from {excerpt:?}; specify it with --format")
-        })?,
-    };
-
-    let mut renames = Renames::default();
-    for (old, new) in &settings.rename {
-        renames.add(old, new);
-    }
-    Ok(Records::read_renamed(beginning.chain(from), format, &renames, notes)?)
-}
-
 /// The operations that the file records as having failed without any effect, such as a write that
 /// Jepsen marks `:fail`. Each input includes the key of its object.
-type Failed<M> = Vec<Operation<keyed::Input<<M as Model>::Input>, <M as Model>::Output>>;
+type FailedCalls<M> = Vec<Operation<keyed::Input<<M as Model>::Input>, <M as Model>::Output>>;
 
 /// The parsed input, and the options for checking it.
 struct ParsedFile<'a> {
@@ -124,29 +79,11 @@ impl ParsedFile<'_> {
                 self.check_keyed(Register::starting_at(init.cloned().unwrap_or(Value::Nil)))
             }
             ModelName::MultiRegister => {
-                let initial = match init {
-                    None | Some(Value::Nil) => BTreeMap::new(),
-                    Some(Value::Map(entries)) => entries.iter().cloned().collect(),
-                    Some(other) => bail!("--init {other}: expected a map, such as {{:x 0 :y 0}}"),
-                };
-                check_register_names(&initial, records)?;
-                self.check_direct(MultiRegister::starting_at(initial))
+                let values = initial::registers(init, records)?;
+                self.check_direct(MultiRegister::starting_at(values))
             }
-            ModelName::Counter => {
-                let initial = match init {
-                    None | Some(Value::Nil) => 0,
-                    Some(Value::Int(number)) => *number,
-                    Some(other) => bail!("--init {other}: expected a whole number"),
-                };
-                self.check_direct(Counter::starting_at(initial))
-            }
-            ModelName::Bank => {
-                let Some(init) = init else {
-                    bail!("--init: a bank needs its balances, such as {{0 50, 1 50}}");
-                };
-                let initial = balances(init).map_err(|problem| anyhow!("--init: {problem}"))?;
-                self.check_keyed(Bank::new(initial))
-            }
+            ModelName::Counter => self.check_direct(Counter::starting_at(initial::sum(init)?)),
+            ModelName::Bank => self.check_keyed(Bank::new(initial::accounts(init)?)),
             ModelName::Set => {
                 let mut functions = records.records.iter().map(|record| &*record.function);
                 let reads_whole_set = functions.any(|name| matches!(name, "read" | "members"));
@@ -205,7 +142,7 @@ impl ParsedFile<'_> {
 
     /// Returns the operations that failed without any effect. Only an explanation uses them, so the
     /// result is empty unless one was requested.
-    fn read_failed<M: Readable>(&self, model: &M) -> Result<Failed<M>> {
+    fn read_failed<M: Readable>(&self, model: &M) -> Result<FailedCalls<M>> {
         let has_failed = |record: &Record| matches!(record.outcome, Outcome::Failed { .. });
         if !self.check.wants_explanation() || !self.records.records.iter().any(has_failed) {
             return Ok(Vec::new());
@@ -213,6 +150,8 @@ impl ParsedFile<'_> {
         Ok(failed_calls(model, &self.records, &self.rules::<M>()?)?.operations)
     }
 
+    /// Converts the records to the operations of one object for each key. This frees the records,
+    /// so [`Self::read_failed`] must be called first.
     fn read_keyed<M: Readable>(&mut self, model: &M) -> Result<KeyedHistory<M::Input, M::Output>> {
         let rules = self.rules::<M>()?;
         let history = keyed_history_with_notes(model, &self.records, &rules, &mut self.notes)?;
@@ -282,74 +221,10 @@ impl ParsedFile<'_> {
         self.check.run(Keyed(Lease), self.model_name, &history, &[], &self.notes)
     }
 
-    /// The lock models identify owners by number, so this replaces each name, such as `"alice"`,
-    /// with a number that no client or other owner uses. The legend records the replacements.
+    /// Replaces the names of lock owners with the numbers that the lock models need.
     fn number_owners(&mut self) -> Result<&mut Self> {
         let keys_inside = self.rules::<Lock>()?.keys_inside;
-        let records = &mut self.records.records;
-        let numbers =
-            records.iter().filter_map(|record| without_key(&record.value, keys_inside).as_int());
-        let used: BTreeSet<i64> =
-            numbers.chain(records.iter().map(|record| record.process)).collect();
-        let mut free = unused_clients(&used);
-
-        let mut number_of = BTreeMap::new();
-        for record in records {
-            let owner = without_key(&record.value, keys_inside).clone();
-            if owner.as_name().is_none_or(str::is_empty) {
-                continue;
-            }
-            let number =
-                *number_of.entry(owner.clone()).or_insert_with(|| free.next().unwrap_or(0));
-            replace_owner(record, &owner, number, keys_inside)?;
-        }
-
-        let lines = number_of.iter().map(|(owner, number)| format!("owner {number} is {owner}"));
-        self.check.legend = lines.take(MAX_LISTED_OWNERS).collect();
+        self.check.legend = owners::replace_names(&mut self.records.records, keys_inside)?;
         Ok(self)
     }
-}
-
-/// Replaces the name `owner` with `number` in a call and in its answer. Fails if the answer is a
-/// separate event that names somebody else.
-fn replace_owner(record: &mut Record, owner: &Value, number: i64, keys_inside: bool) -> Result<()> {
-    let replace = |value: &mut Value| match value.as_pair() {
-        Some((key, name)) if keys_inside && name == owner => {
-            *value = Value::seq([key.clone(), Value::Int(number)]);
-        }
-        _ if value == owner => *value = Value::Int(number),
-        _ => {}
-    };
-    replace(&mut record.value);
-    let Outcome::Ok { value, line, .. } = &mut record.outcome else { return Ok(()) };
-    replace(value);
-
-    let answer = without_key(value, keys_inside);
-    let is_other_name = discriminant(answer) == discriminant(owner) && answer.as_name() != Some("");
-    if is_other_name && *line != record.line {
-        // The answer's line is 0 if it shares the line of the call.
-        let line = record.line.max(*line);
-        bail!("line {line}: the owner of this answer is {answer}; its call has {owner}");
-    }
-    Ok(())
-}
-
-/// Rejects a register that `--init` and the file name with different types, such as `:x` and `"x"`.
-/// They would count as two registers, so the initial value would be silently ignored.
-fn check_register_names(initial: &BTreeMap<Value, Value>, records: &Records) -> Result<()> {
-    let spelling = |key: &Value| key.as_name().map_or_else(|| key.to_string(), str::to_owned);
-    // The value of a transaction is a list of steps `[function key value]`.
-    let steps = records.records.iter().filter_map(|record| record.value.as_seq()).flatten();
-    let keys: BTreeSet<&Value> = steps.filter_map(|step| step.as_seq()?.get(1)).collect();
-    let by_spelling: BTreeMap<String, &Value> =
-        keys.iter().map(|key| (spelling(key), *key)).collect();
-
-    for unused in initial.keys().filter(|key| !keys.contains(key)) {
-        if let Some(key) =
-            by_spelling.get(&spelling(unused)).filter(|key| !initial.contains_key(key))
-        {
-            bail!("--init has the register {unused}, and the file has {key}");
-        }
-    }
-    Ok(())
 }

@@ -1,91 +1,25 @@
-//! Opens files as streams, and shows the progress of reading them.
+//! Gets from a path on the command line to the records of a history, in three steps:
+//! [`history_file`] finds the file, [`open`] decompresses it, and [`read_records`] parses it.
 
-use std::fmt::Write;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, stdin};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use indicatif::{HumanDuration, ProgressBar, ProgressState, ProgressStyle};
-use porcupine::formats::unpack;
+use porcupine::formats::{Format, Notes, Records, Renames, unpack};
 
-/// How often the progress of a check is redrawn.
-const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
-const READ_BUFFER_BYTES: usize = 1 << 16;
-
-/// A progress line on the terminal, if there is one. It appears only if the work takes long enough.
-pub(crate) struct Progress {
-    bar: ProgressBar,
-}
-
-impl Progress {
-    /// Starts a line that shows how much of `file` has been read.
-    pub(crate) fn new(file: &Path) -> Progress {
-        let size = std::fs::metadata(file).map_or(0, |data| data.len());
-        let bar = ProgressBar::new(size).with_message(format!("reading {}", file.display()));
-        if let Ok(style) = ProgressStyle::with_template("{msg} {bytes}/{total_bytes} {wide_bar}") {
-            bar.set_style(style);
-        }
-        Progress { bar }
-    }
-
-    /// Shows the progress of a check of `operations` operations.
-    pub(crate) fn begin_check(&self, operations: usize, check: &Arc<porcupine::Progress>) {
-        let check = check.clone();
-        let show = move |state: &ProgressState, out: &mut dyn Write| {
-            // If the terminal is gone, there is no way to report it.
-            let _ = out.write_str(&describe_progress(&check, state.elapsed()));
-        };
-        if let Ok(style) = ProgressStyle::with_template("{spinner} {msg}, {estimate}") {
-            self.bar.set_style(style.with_key("estimate", show));
-        }
-
-        self.bar.reset_elapsed();
-        self.bar.set_message(format!("checking {operations} operations"));
-        self.bar.enable_steady_tick(REDRAW_INTERVAL);
-    }
-
-    /// Returns another handle to the progress line, with which it can be cleared.
-    pub(crate) fn bar(&self) -> ProgressBar {
-        self.bar.clone()
-    }
-
-    pub(crate) fn clear(&self) {
-        self.bar.finish_and_clear();
-    }
-}
-
-/// Formats the completed share of the work, and an estimate of the remaining time.
-fn describe_progress(check: &porcupine::Progress, elapsed: Duration) -> String {
-    let percent = 100.0 * check.fraction();
-    match check.remaining(elapsed) {
-        Some(left) => format!("{percent:.0} %, about {} left", HumanDuration(left)),
-        None => format!("{percent:.0} %, {} so far", HumanDuration(elapsed)),
-    }
-}
-
-impl Drop for Progress {
-    fn drop(&mut self) {
-        self.clear();
-    }
-}
-
-/// Opens a file, or standard input for `-`, and decompresses it.
-pub(crate) fn open(file: &Path, progress: &Progress) -> Result<Box<dyn BufRead>> {
-    let bytes: Box<dyn Read> = if file == Path::new("-") {
-        Box::new(stdin())
-    } else {
-        Box::new(File::open(file).context("cannot open it")?)
-    };
-    let bytes = BufReader::with_capacity(READ_BUFFER_BYTES, progress.bar.wrap_read(bytes));
-    unpack(bytes).context("cannot read it")
-}
+use crate::arguments::{FormatName, Settings};
+use crate::progress_line::ProgressLine;
 
 /// The files that may contain the history in a test's directory. The first one that exists is read.
 const HISTORY_FILE_NAMES: [&str; 5] =
     ["history.edn", "history.edn.gz", "history.txt", "history.txt.gz", "jepsen.log"];
+
+/// The format is detected from this many bytes at the start of the file, if they are enough.
+const DETECTION_BYTES: usize = 1 << 16;
+/// If the format cannot be detected, the error quotes this many characters.
+const QUOTED_CHARS: usize = 40;
+const READ_BUFFER_BYTES: usize = 1 << 16;
 
 /// The file to read. For a run directory of Jepsen or Maelstrom, this is the history file inside
 /// it.
@@ -97,4 +31,60 @@ pub(crate) fn history_file(file: &Path) -> Result<PathBuf> {
         Some(path) => Ok(path),
         None => bail!("the folder has none of {}", HISTORY_FILE_NAMES.join(", ")),
     }
+}
+
+/// Opens a file, or standard input for `-`, and decompresses it.
+pub(crate) fn open(file: &Path, progress: &ProgressLine) -> Result<Box<dyn BufRead>> {
+    let bytes: Box<dyn Read> = if file == Path::new("-") {
+        Box::new(stdin())
+    } else {
+        Box::new(File::open(file).context("cannot open it")?)
+    };
+    let bytes = BufReader::with_capacity(READ_BUFFER_BYTES, progress.bar().wrap_read(bytes));
+    unpack(bytes).context("cannot read it")
+}
+
+/// Parses a file, in the format that the user has named or else in the one that it appears to have.
+pub(crate) fn read_records(
+    mut input: Box<dyn BufRead>,
+    settings: &Settings,
+    notes: &mut Notes,
+) -> Result<Records> {
+    let mut beginning = Vec::new();
+    input
+        .by_ref()
+        .take(DETECTION_BYTES as u64)
+        .read_to_end(&mut beginning)
+        .context("cannot read it")?;
+    let format = match settings.format {
+        Some(FormatName::Jsonl) => Format::JsonLines,
+        Some(FormatName::Edn) => Format::Edn,
+        Some(FormatName::Txt) => Format::Txt,
+        Some(FormatName::Log) => Format::Log,
+        None => detect_format(&mut beginning, &mut input)?,
+    };
+
+    let mut renames = Renames::default();
+    for (old, new) in &settings.rename {
+        renames.add(old, new);
+    }
+    Ok(Records::read_renamed(beginning.chain(input), format, &renames, notes)?)
+}
+
+/// Detects the format from the `bytes` that have been read. If they are not enough, this appends
+/// the `rest` of the file to them, because a log may begin with any number of unrelated lines.
+fn detect_format(bytes: &mut Vec<u8>, rest: &mut impl Read) -> Result<Format> {
+    if let Some(format) = Format::detect(bytes) {
+        return Ok(format);
+    }
+
+    rest.read_to_end(bytes).context("cannot read it")?;
+    if bytes.trim_ascii().is_empty() {
+        return Ok(Format::JsonLines);
+    }
+    Format::detect(bytes).with_context(|| {
+        let text = String::from_utf8_lossy(bytes);
+        let excerpt: String = text.trim().chars().take(QUOTED_CHARS).collect();
+        format!("line 1: cannot detect the format from {excerpt:?}; specify it with --format")
+    })
 }

@@ -109,12 +109,18 @@ impl Watchdog {
         self.state().phase = Phase::Checking;
     }
 
-    /// Prints `text` about the current file, whose verdict is known. If the program exits before
-    /// the next call, it also prints `unprinted` and uses `exit` as the file's status.
-    pub(crate) fn print(&self, text: &str, exit: Exit, unprinted: String) -> std::io::Result<()> {
+    /// Prints `text` about the current file, whose verdict is known, and discards any deferred
+    /// text. If a limit ends the program from now on, `exit` is the file's status.
+    pub(crate) fn print(&self, text: &str, exit: Exit) -> std::io::Result<()> {
         let mut state = self.state();
-        state.phase = Phase::Known { exit, unprinted };
+        state.phase = Phase::Known { exit, unprinted: String::new() };
         output::print(text)
+    }
+
+    /// Like [`Self::print`], but `text` is printed only if a limit ends the program before the
+    /// next result.
+    pub(crate) fn defer(&self, text: String, exit: Exit) {
+        self.state().phase = Phase::Known { exit, unprinted: text };
     }
 
     /// Prints the final text about the current file, and moves on to the next one.
@@ -171,7 +177,7 @@ impl State {
             self.worst = self.worst.max(*exit);
         }
 
-        let format_unknown = if self.json { output::unknown_json } else { output::unknown_text };
+        let format_unknown = if self.json { output::json::unknown } else { output::unknown_text };
         for file in self.unfinished.iter().rev() {
             text += &format_unknown(file, limit);
             self.worst = self.worst.max(Exit::Inconclusive);

@@ -49,6 +49,7 @@ pub(crate) fn check<M: Model<Input: Clone, Output: Clone> + Clone>(
     };
     let options = Options { budget, ..Options::default() };
 
+    // Each condition may copy `MAX_BYTES`, so the count is reset between them.
     let sequential = check_sequential(model, history, &options)?;
     copied_bytes.store(0, Ordering::Relaxed);
     let read_your_writes = check_read_your_writes(model, history, &options)?;
