@@ -4,16 +4,29 @@
 //! field or be packed into the value, and a read's result may stand in the place of its argument.
 //! This module separates key, argument and answer, and lets the model's implementation of
 //! [`Readable`] give them types. Whatever goes unused is counted in the [`Notes`].
+//!
+//! For example, each of these is a read of the key 7 that returns 3:
+//!
+//! ```text
+//! {"op": "read", "key": 7, "out_value": 3}          a single object for call and answer
+//! {"op": "read", "key": 7, "value": 3}              the same, with the answer as the argument
+//! :invoke :read [7 nil]   and   :ok :read [7 3]     two events, with the key inside the values
+//! ```
+//!
+//! A value is *missing* if the file has no field for it, which differs from an explicit nil. It is
+//! *blank* if it carries no information, like nil or an empty string.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use porcupine_core::{Model, Operation, Returned};
 
-use super::answers::{TypeCheck, normalize_update_answer, note_reads_of_call, note_unused_fields};
+use super::answers::{normalize_update_answer, note_reads_of_call, note_unused_fields};
 use super::error::wrong_value;
+use super::key_names::KeyNames;
+use super::micro_op::TRANSACTION;
 use super::notes::{Notes, UNUSED_ANSWERS};
 use super::numbering::renumber_after_timeouts;
+use super::type_check::TypeCheck;
 use super::{Call, Error, History, Outcome, Problem, Readable, Record, Records, Rules, Value};
 
 const NIL: &Value = &Value::Nil;
@@ -40,7 +53,7 @@ pub(super) fn convert_all<M: Readable, I>(
     mut with_key: impl FnMut(Arc<str>, M::Input) -> I,
 ) -> Result<History<I, M::Output>, Error> {
     let Records { records, unit } = records;
-    let mut reader = Reader {
+    let mut converter = Converter {
         model,
         rules,
         notes,
@@ -53,7 +66,8 @@ pub(super) fn convert_all<M: Readable, I>(
 
     let mut history = History { operations: Vec::new(), lines: Vec::new(), unit: *unit };
     for record in records {
-        let (key, operation) = reader.convert(record)?;
+        let (key, operation) = converter.convert(record)?;
+        // A failure has a return if the model takes it for an answer, such as "differs".
         let has_failed =
             matches!(record.outcome, Outcome::Failed { .. }) && operation.returned.is_none();
         let is_selected = if selection == Selection::Failed { has_failed } else { !has_failed };
@@ -65,15 +79,15 @@ pub(super) fn convert_all<M: Readable, I>(
         }
     }
 
-    reader.types.check()?;
+    converter.types.check()?;
     if selection != Selection::Failed {
         renumber_after_timeouts(&mut history.operations, notes);
     }
     Ok(history)
 }
 
-/// Converts records one after the other.
-struct Reader<'a, 'r, M> {
+/// Converts records one after the other. `'r` is the lifetime of the records.
+struct Converter<'a, 'r, M> {
     model: &'a M,
     rules: &'a Rules,
     notes: &'a mut Notes,
@@ -90,23 +104,23 @@ struct Reader<'a, 'r, M> {
 /// An operation with the name of its key.
 type NamedOperation<M> = (Arc<str>, Operation<<M as Model>::Input, <M as Model>::Output>);
 
-impl<'r, M: Readable> Reader<'_, 'r, M> {
+impl<'r, M: Readable> Converter<'_, 'r, M> {
     /// Converts one record. If the operation did not happen, or its outcome is unknown, the result
     /// has no return.
     fn convert(&mut self, record: &'r Record) -> Result<NamedOperation<M>, Error> {
         let at_call = |problem| Error::at(record.line, problem);
-        let (key, value) = self.key_and_value(record).map_err(at_call)?;
+        let (key, value) = self.split_off_key(record).map_err(at_call)?;
         let function = &*record.function;
         if !M::FUNCTIONS.contains(&function) {
             return Err(at_call(Problem::unknown_name("op", function, M::FUNCTIONS)));
         }
 
-        let answer = self.answer(record, key, value)?;
-        let argument = self.argument(record, value, answer).map_err(at_call)?;
+        let answer = self.find_answer(record, key, value)?;
+        let argument = self.find_argument(record, value, answer).map_err(at_call)?;
         let key_name = self.key_names.get_or_assign(key.unwrap_or(NIL));
-        let input = self.input(record, key, &key_name, argument).map_err(at_call)?;
+        let input = self.convert_call(record, key, &key_name, argument).map_err(at_call)?;
         let returned = self
-            .returned(record, &input, argument, answer)
+            .convert_outcome(record, &input, argument, answer)
             .map_err(|problem| Error::at(record.answer_line(), problem))?;
 
         let Record { process: client, call, .. } = *record;
@@ -116,7 +130,7 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
     // ---- separating key, argument and answer ----
 
     /// Returns the key of a record, wherever the file has put it, and its value without the key.
-    fn key_and_value(
+    fn split_off_key(
         &mut self,
         record: &'r Record,
     ) -> Result<(Option<&'r Value>, &'r Value), Problem> {
@@ -137,7 +151,7 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
 
     /// Returns the answer in a record, without any key that it repeats. Returns nil unless the
     /// record's outcome is `Ok`.
-    fn answer(
+    fn find_answer(
         &self,
         record: &'r Record,
         key: Option<&Value>,
@@ -145,25 +159,14 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
     ) -> Result<&'r Value, Error> {
         let Outcome::Ok { value: answer, .. } = &record.outcome else { return Ok(NIL) };
         let line = record.answer_line();
-        let is_read = is_read::<M>(record);
-        let missing_field = |name| Err(Error::at(line, Problem::MissingField { name }));
-
         if answer.is_missing() {
-            if !record.is_single_object() {
-                return if is_read { missing_field("value") } else { Ok(NIL) };
-            }
-            if is_read && record.value.is_missing() {
-                return missing_field("out_value");
-            }
-            // A JSON line without `out_value` may have its answer in `value`, because Jepsen uses
-            // that one field for both arguments and answers.
-            return Ok(if is_read || &*record.function == "txn" { value } else { NIL });
+            return implied_answer::<M>(record, value).map_err(|problem| Error::at(line, problem));
         }
 
         // If the call's value is `[key argument]`, the answer is usually `[key result]`, but some
         // files give only the result.
         match answer.as_pair().filter(|_| self.rules.keys_inside) {
-            Some((answered_key, answer)) if Some(answered_key) == key => Ok(answer),
+            Some((answered_key, result)) if Some(answered_key) == key => Ok(result),
             Some((answered_key, _)) if self.answers_have_keys && answer != value => {
                 let what = format!("the key of this answer to line {}", record.line);
                 Err(Error::at(line, wrong_value(what, answered_key, "that of the call")))
@@ -174,7 +177,7 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
 
     /// Returns the argument of a call whose value is `value`. A read takes no argument, so this
     /// returns nil for a read, even if the file has put the read's result in `value`.
-    fn argument(
+    fn find_argument(
         &mut self,
         record: &Record,
         value: &'r Value,
@@ -202,7 +205,7 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
     // ---- giving them types ----
 
     /// Converts a call to the model's request.
-    fn input(
+    fn convert_call(
         &mut self,
         record: &Record,
         key: Option<&Value>,
@@ -243,13 +246,13 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
         }
 
         note_unused_fields(M::FIELDS, call.function, value, record.line, self.notes);
-        if call.function == "txn" {
+        if call.function == TRANSACTION {
             note_reads_of_call(record, value, self.notes);
         }
     }
 
     /// Converts the outcome of a record to a return, if it amounts to one.
-    fn returned(
+    fn convert_outcome(
         &mut self,
         record: &Record,
         input: &M::Input,
@@ -258,8 +261,12 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
     ) -> Result<Option<Returned<M::Output>>, Problem> {
         let (time, output) = match &record.outcome {
             Outcome::Unknown => return Ok(None),
-            Outcome::Ok { time, .. } => (time, self.output(record, input, argument, answer)?),
-            Outcome::Named { time, name } => (time, self.named_output(record, input, name)?),
+            Outcome::Ok { time, .. } => {
+                (time, self.convert_answer(record, input, argument, answer)?)
+            }
+            Outcome::Named { time, name } => {
+                (time, self.convert_named_answer(record, input, name)?)
+            }
             Outcome::Failed { time } => {
                 let Some(output) = self.model.failed(input, self.rules) else {
                     self.notes.add("operations that did not happen", record.line);
@@ -273,7 +280,7 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
 
     /// Converts an answer that is given by name. The names that stand for nil apply to reads, and
     /// the others to updates.
-    fn named_output(
+    fn convert_named_answer(
         &self,
         record: &Record,
         input: &M::Input,
@@ -290,25 +297,52 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
     }
 
     /// Converts the answer of an operation that happened to the model's response.
-    fn output(
+    fn convert_answer(
         &mut self,
         record: &Record,
         input: &M::Input,
         argument: &Value,
-        mut answer: &'r Value,
+        answer: &'r Value,
     ) -> Result<M::Output, Problem> {
         let function = &*record.function;
         let line = record.answer_line();
-        if M::READS.contains(&function) || function == "txn" {
+        if returns_data::<M>(record) {
             self.types.add_answer(function, answer, line);
             note_unused_fields(M::FIELDS, function, answer, line, self.notes);
         }
-        if M::ECHOES.contains(&function) {
-            let may_refuse = || self.model.output(input, &Value::Bool(false)).is_ok();
-            answer = normalize_update_answer(record, argument, answer, may_refuse, self.notes)?;
+        if !M::ECHOES.contains(&function) {
+            return self.model.output(input, answer);
         }
-        self.model.output(input, answer)
+
+        // This is an update, whose answer may just repeat its argument. The object can refuse it if
+        // the model accepts the answer `false`.
+        let may_refuse = || self.model.output(input, &Value::Bool(false)).is_ok();
+        let normalized = normalize_update_answer(record, argument, answer, may_refuse, self.notes)?;
+        self.model.output(input, normalized)
     }
+}
+
+/// The answer of an operation that happened, but has no field for its answer. `value` is that of
+/// its call. An update needs no answer, whereas a read without one is an error.
+fn implied_answer<'r, M: Readable>(
+    record: &Record,
+    value: &'r Value,
+) -> Result<&'r Value, Problem> {
+    let is_read = is_read::<M>(record);
+    if !record.is_single_object() {
+        return if is_read { Err(Problem::MissingField { name: "value" }) } else { Ok(NIL) };
+    }
+    if is_read && record.value.is_missing() {
+        return Err(Problem::MissingField { name: "out_value" });
+    }
+
+    // A JSON line without `out_value` may have its answer in `value`, because Jepsen uses that one
+    // field for both arguments and answers.
+    Ok(if returns_data::<M>(record) { value } else { NIL })
+}
+
+fn returns_data<M: Readable>(record: &Record) -> bool {
+    is_read::<M>(record) || &*record.function == TRANSACTION
 }
 
 fn is_read<M: Readable>(record: &Record) -> bool {
@@ -322,28 +356,4 @@ fn repeats_its_key(record: &Record) -> bool {
     let keys = value.as_pair().zip(record.value.as_pair());
     !record.is_single_object()
         && keys.is_some_and(|((answered, _), (called, _))| answered == called)
-}
-
-/// Gives each key a unique name. The number 1 and the string "1" are different keys with the same
-/// spelling, so the key that appears second is named `1'`.
-#[derive(Default)]
-struct KeyNames<'r> {
-    by_key: BTreeMap<&'r Value, Arc<str>>,
-    taken: BTreeSet<Arc<str>>,
-}
-
-impl<'r> KeyNames<'r> {
-    fn get_or_assign(&mut self, key: &'r Value) -> Arc<str> {
-        if let Some(name) = self.by_key.get(key) {
-            return Arc::clone(name);
-        }
-
-        let mut name = if *key == Value::Nil { "".into() } else { key.plain() };
-        while self.taken.contains(&name) {
-            name = format!("{name}'").into();
-        }
-        self.taken.insert(Arc::clone(&name));
-        self.by_key.insert(key, Arc::clone(&name));
-        name
-    }
 }

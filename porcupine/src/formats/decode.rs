@@ -46,8 +46,10 @@ pub trait Readable: Model {
     /// response must belong to another call.
     const ECHOES: &'static [&'static str] = &[];
 
-    /// Named responses, such as `Differs`, and the value that each stands for: nil for one of
-    /// [`READS`](Readable::READS), and `false` for other functions.
+    /// The names in the field `err` of a JSON line that stand for an ordinary response, each with
+    /// that response. A name that stands for nil, such as `Empty`, applies to
+    /// [`READS`](Readable::READS). One that stands for `false`, such as `Differs`, applies to the
+    /// other functions.
     const NAMES: &'static [(&'static str, Value)] = &[];
 
     /// For each function whose argument or response is a map, the fields that the model uses. Other
@@ -166,17 +168,21 @@ pub fn failed_calls<M: Readable>(
 /// form, and at least one value would not be a valid argument as a whole. For example, a read takes
 /// no argument, so in Jepsen's `read [7 nil]` the 7 must be a key.
 pub fn keys_are_inside<M: Readable>(records: &Records) -> bool {
-    let is_argument = |record: &Record, value: &Value| match &*record.function {
-        function if M::READS.contains(&function) => {
-            *value == Value::Nil || record.is_single_object()
-        }
-        function => M::is_argument(function, value),
+    let is_whole_argument = |record: &Record| can_be_argument::<M>(record, &record.value);
+    let is_key_and_argument = |record: &Record| {
+        record.value.as_pair().is_some_and(|(_key, value)| can_be_argument::<M>(record, value))
     };
-    let records = &records.records;
-    if records.iter().all(|record| is_argument(record, &record.value)) {
-        return false;
+    !records.records.iter().all(is_whole_argument)
+        && records.records.iter().all(is_key_and_argument)
+}
+
+/// Whether `value` may stand in the place of the argument of this call.
+fn can_be_argument<M: Readable>(record: &Record, value: &Value) -> bool {
+    let function = &*record.function;
+    if M::READS.contains(&function) {
+        // A read takes no argument, but a JSON line may have its answer there.
+        *value == Value::Nil || record.is_single_object()
+    } else {
+        M::is_argument(function, value)
     }
-    records
-        .iter()
-        .all(|record| record.value.as_pair().is_some_and(|(_, value)| is_argument(record, value)))
 }

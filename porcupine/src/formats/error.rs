@@ -34,30 +34,39 @@ pub enum Problem {
     /// The file begins with a byte-order mark. The readers accept it, and no longer report this.
     #[error("the file begins with a byte-order mark; save it as UTF-8 without one")]
     ByteOrderMark,
-    /// The line is neither valid JSON nor valid EDN.
+    /// The line is neither valid JSON nor valid EDN, or has a fault that no other variant covers.
     #[error("{0}")]
     Syntax(String),
+    /// The text has the wrong shape, such as an array in the place of an object.
     #[error("not a {expected}: {found:?}")]
     NotA { expected: &'static str, found: String },
     /// The file is Jepsen's `results.edn`, and not a history.
     #[error("these are results; the operations are in history.edn beside them")]
     Results,
+    /// A field seems to replace a standard one. `nearest` is the name that was probably meant.
     #[error("unknown field `{name}`{}", did_you_mean(.nearest.as_deref()))]
     UnknownField { name: String, nearest: Option<String> },
     #[error("missing field `{name}`")]
     MissingField { name: &'static str },
+    /// A function, an error or a type of event has a name that is not among the `expected` ones.
     #[error("{what} {name:?}{}; expected {expected}", did_you_mean(.nearest.as_deref()))]
     UnknownName { what: &'static str, name: String, expected: String, nearest: Option<String> },
+    /// A value is well formed, but not allowed in its place.
     #[error("{what} is {found}; expected {expected}")]
     Value { what: String, found: String, expected: &'static str },
+    /// A return has no call. "Process" is Jepsen's word for a client.
     #[error("process {process} did not invoke anything")]
     NotInvoked { process: i64 },
+    /// A client makes a call before its call on `line` has returned.
     #[error("process {process} invokes while its operation of line {line} is open")]
     StillOpen { process: i64, line: u32 },
+    /// A return names a different function than its call.
     #[error("process {process} invoked {invoked:?}, not {completed:?}")]
     OtherFunction { process: i64, invoked: String, completed: String },
+    /// The interval of an annotation is reversed.
     #[error("it ends at {end}, before it starts at {start}")]
     EndBeforeStart { start: u64, end: u64 },
+    /// A value is not of the form `[key value]`, although the keys are inside the values.
     #[error("the value {found} has no key; other values are pairs of key and value")]
     NoKey { found: String },
 }

@@ -3,21 +3,18 @@
 //! Jepsen logs an operation as two events of one *process*, which is its word for a client. The
 //! first has the type `:invoke`, and the second `:ok`, `:fail` or `:info`.
 //!
-//! Events are ordered by `:index`, or by `:time` if there is no index, as in a file that was
-//! written client by client. If only some of the events have such a number, it must agree with the
-//! order of the lines.
-//!
 //! An event of type `:info` belongs to an operation only if its process has made a call, so the
 //! events of the nemesis, which injects faults, are not operations. Jepsen replaces a process whose
 //! operation ended with `:info` by one with a new number. In other files, it may continue.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::error::{not_a, wrong_value};
+use super::event_order::put_in_order;
 use super::notes::{Notes, UNUSED_ANSWERS};
 use super::numbering::{Scale, client_numbers};
 use super::record::{EVENT_ON_LINE_OF_CALL, Renames};
-use super::value::BILLION;
 use super::{Error, Outcome, Problem, Record, Records, Unit, Value};
 
 /// The `:type` of an event.
@@ -126,8 +123,9 @@ impl Event {
         }
     }
 
-    /// Builds an error that names the process. A [`Problem`] can hold only an integer, so any other
-    /// name is substituted into its text.
+    /// Builds an error that names the process. The public variants of [`Problem`] hold a process as
+    /// an integer. So for a name such as `:writer`, this formats the problem for process 0, and
+    /// substitutes the name into the text.
     fn process_error(&self, problem_of: impl Fn(i64) -> Problem) -> Error {
         let problem = match self.process.as_int() {
             Some(process) => problem_of(process),
@@ -164,92 +162,8 @@ pub(super) fn into_records(
     }
     events.retain(|event| !event.is_from_nemesis());
 
-    let sorted_by = sort(&mut events, notes)?;
-    check_unique_indexes(&events)?;
-    let unit = choose_unit(&events, sorted_by, notes);
+    let unit = put_in_order(&mut events, notes)?;
     Ok(Records { records: pair_up(events, unit, renames, notes)?, unit })
-}
-
-/// A field by which events can be ordered.
-#[derive(Clone, Copy, PartialEq)]
-enum SortField {
-    Index,
-    Time,
-}
-
-impl SortField {
-    fn name(self) -> &'static str {
-        match self {
-            SortField::Index => ":index",
-            SortField::Time => ":time",
-        }
-    }
-
-    fn of(self, event: &Event) -> Option<i128> {
-        match self {
-            SortField::Index => event.index,
-            SortField::Time => event.time,
-        }
-    }
-}
-
-/// Puts the events into chronological order. Returns the field by which they had to be sorted, or
-/// `None` if the lines were in order already.
-fn sort(events: &mut [Event], notes: &mut Notes) -> Result<Option<SortField>, Error> {
-    for field in [SortField::Index, SortField::Time] {
-        let numbered: Vec<&Event> =
-            events.iter().filter(|event| field.of(event).is_some()).collect();
-        let all_are_numbered = numbered.len() == events.len();
-        let inversion = numbered.windows(2).find(|pair| field.of(pair[0]) > field.of(pair[1]));
-
-        let name = field.name();
-        match inversion.map(|pair| pair[1].line) {
-            None if all_are_numbered => break,
-            None => {}
-            Some(line) if all_are_numbered => {
-                notes.add(&format!("lines in another order than their {name}, which counts"), line);
-                events.sort_by_key(|event| field.of(event));
-                return Ok(Some(field));
-            }
-            Some(line) => {
-                let text = format!("{name} is out of order, and some events have none to sort by");
-                return Err(Error::at(line, Problem::Syntax(text)));
-            }
-        }
-    }
-    Ok(None)
-}
-
-/// Rejects a repeated `:index`, which suggests that several histories were concatenated.
-fn check_unique_indexes(sorted: &[Event]) -> Result<(), Error> {
-    for (first, second) in sorted.iter().zip(sorted.iter().skip(1)) {
-        if let Some(index) = first.index
-            && second.index == Some(index)
-        {
-            let text = format!(
-                "the :index {} is also in line {}; use one file per history",
-                index / BILLION,
-                first.line
-            );
-            return Err(Error::at(second.line, Problem::Syntax(text)));
-        }
-    }
-    Ok(())
-}
-
-/// Decides whether the times express the order of the events. If not, their positions are used.
-fn choose_unit(events: &[Event], sorted_by: Option<SortField>, notes: &mut Notes) -> Unit {
-    let all_have_times = events.iter().all(|event| event.time.is_some_and(|time| time >= 0));
-    let times_give_order = sorted_by == Some(SortField::Time)
-        || events.windows(2).all(|pair| pair[0].time < pair[1].time);
-    if all_have_times && times_give_order {
-        return Unit::Nanoseconds;
-    }
-
-    if let Some(event) = events.iter().find(|event| event.time.is_some()) {
-        notes.add("times, because not all are there and ascend", event.line);
-    }
-    Unit::Positions
 }
 
 /// Matches returns with their calls.
@@ -260,49 +174,81 @@ fn pair_up(
     notes: &mut Notes,
 ) -> Result<Vec<Record>, Error> {
     let scale = Scale::for_times(events.iter().filter_map(|event| event.time));
-    let mut records: Vec<Record> = Vec::new();
-    let mut callers: Vec<Value> = Vec::new();
-    // Maps each process to the index of the record whose return it is waiting for.
-    let mut open_calls: BTreeMap<Value, usize> = BTreeMap::new();
-
+    let mut pairing = Pairing::default();
     for (position, event) in (1..).zip(events) {
-        let time = match unit {
-            Unit::Nanoseconds => {
-                event.time.and_then(|time| scale.convert(time)).unwrap_or(position)
-            }
-            Unit::Positions => position,
+        let time = match (unit, event.time) {
+            (Unit::Nanoseconds, Some(time)) => scale.convert(time).unwrap_or(position),
+            _ => position,
         };
         let function = renames.apply(event.function.as_name().unwrap_or_default());
-
         if event.kind == Kind::Invoke {
-            if let Some(earlier) = open_calls.insert(event.process.clone(), records.len()) {
-                let line = records[earlier].line;
-                return Err(event.process_error(|process| Problem::StillOpen { process, line }));
-            }
-            callers.push(event.process);
-            records.push(Record {
-                process: 0, // Set below, once all processes are known.
-                function,
-                key: event.key,
-                value: event.value,
-                call: time,
-                line: event.line,
-                outcome: Outcome::Unknown,
-                meta: None,
-            });
-        } else if let Some(index) = open_calls.remove(&event.process) {
-            let record = &mut records[index];
-            event.check_against(record, &function, notes)?;
-            record.outcome = event.into_outcome(time, record.line);
-        } else if event.kind == Kind::Info {
-            notes.add("events of processes without a call", event.line);
+            pairing.add_call(event, function, time)?;
         } else {
-            return Err(event.process_error(|process| Problem::NotInvoked { process }));
+            pairing.add_return(event, &function, time, notes)?;
         }
     }
+    Ok(pairing.finish(notes))
+}
 
-    for (record, process) in records.iter_mut().zip(client_numbers(&callers, notes)) {
-        record.process = process;
+/// The calls so far, with the outcomes of those that have returned.
+#[derive(Default)]
+struct Pairing {
+    records: Vec<Record>,
+    /// The process of each record, as the file names it.
+    callers: Vec<Value>,
+    /// Maps each process to the index of the record whose return it is waiting for.
+    open_calls: BTreeMap<Value, usize>,
+}
+
+impl Pairing {
+    /// Starts a record, whose outcome is unknown until a return arrives.
+    fn add_call(&mut self, event: Event, function: Arc<str>, time: u64) -> Result<(), Error> {
+        if let Some(earlier) = self.open_calls.insert(event.process.clone(), self.records.len()) {
+            let line = self.records[earlier].line;
+            return Err(event.process_error(|process| Problem::StillOpen { process, line }));
+        }
+
+        self.callers.push(event.process);
+        self.records.push(Record {
+            process: 0, // Set by `finish`, once all processes are known.
+            function,
+            key: event.key,
+            value: event.value,
+            call: time,
+            line: event.line,
+            outcome: Outcome::Unknown,
+            meta: None,
+        });
+        Ok(())
     }
-    Ok(records)
+
+    /// Completes the open call of the event's process.
+    fn add_return(
+        &mut self,
+        event: Event,
+        function: &str,
+        time: u64,
+        notes: &mut Notes,
+    ) -> Result<(), Error> {
+        match self.open_calls.remove(&event.process) {
+            Some(index) => {
+                let record = &mut self.records[index];
+                event.check_against(record, function, notes)?;
+                record.outcome = event.into_outcome(time, record.line);
+            }
+            None if event.kind == Kind::Info => {
+                notes.add("events of processes without a call", event.line);
+            }
+            None => return Err(event.process_error(|process| Problem::NotInvoked { process })),
+        }
+        Ok(())
+    }
+
+    /// Gives each process a number, and returns the records.
+    fn finish(mut self, notes: &mut Notes) -> Vec<Record> {
+        for (record, process) in self.records.iter_mut().zip(client_numbers(&self.callers, notes)) {
+            record.process = process;
+        }
+        self.records
+    }
 }

@@ -13,7 +13,7 @@
 
 use super::error::{not_a, wrong_value};
 use super::events::{Event, Kind};
-use super::micro_op::parse_transaction;
+use super::micro_op::{TRANSACTION, parse_transaction};
 use super::nearest::is_misspelt;
 use super::notes::{Notes, UNUSED_ANSWERS};
 use super::scan::{count_newlines, for_each_value};
@@ -28,6 +28,8 @@ const FIELDS: [&str; 7] = ["process", "type", "f", "value", "time", "index", "ke
 
 /// In `history.txt`, an error follows the process, the type, the function and the value.
 const ERROR_COLUMN: usize = 4;
+
+// ---- events as lines ----
 
 /// Parses `jepsen.log`. Only the lines from the logger that records operations count, because other
 /// loggers may write anything.
@@ -149,13 +151,15 @@ fn parse_last_value(
     Ok(value)
 }
 
+// ---- events as maps ----
+
 /// Parses `history.edn`.
 pub(super) fn parse_edn(text: &str, notes: &mut Notes) -> Result<Vec<Event>, Error> {
     let mut events = Vec::new();
-    for_each_value(text, &[";"], |text, line| {
-        let mut rest = text;
+    for_each_value(text, &[";"], |unread, line| {
+        let mut rest = unread;
         let result = edn::read(&mut rest);
-        let consumed = &text[..text.len() - rest.len()];
+        let consumed = &unread[..unread.len() - rest.len()];
         let map = result
             .map_err(|problem| Error::at(line + count_newlines(consumed.trim_end()), problem))?;
 
@@ -168,22 +172,18 @@ pub(super) fn parse_edn(text: &str, notes: &mut Notes) -> Result<Vec<Event>, Err
 /// Converts an EDN map or a JSON object to an event.
 pub(super) fn event_from_map(map: &Value, line: u32, notes: &mut Notes) -> Result<Event, Problem> {
     let Value::Map(fields) = map else { return Err(not_a("map", &map.to_string())) };
-    if map.get("valid?").is_some() && map.get("type").is_none() {
+    let is_results_file = map.get("valid?").is_some() && map.get("type").is_none();
+    if is_results_file {
         return Err(Problem::Results);
     }
     note_custom_fields(fields, line, notes)?;
 
     let required = |name: &'static str| map.get(name).ok_or(Problem::MissingField { name });
     let process = required("process")?.clone();
-    let kind = required("type")?;
-    let function = match map.get("value") {
-        // Elle's transactions may omit the function.
-        Some(value) if map.get("f").is_none() && parse_transaction(value).is_ok() => {
-            Value::text("txn")
-        }
-        _ => required("f")?.clone(),
-    };
-    let kind_name = kind.as_name().ok_or_else(|| not_a("type of an event", &kind.to_string()))?;
+    let type_field = required("type")?;
+    let function = function_of(map)?;
+    let kind_name =
+        type_field.as_name().ok_or_else(|| not_a("type of an event", &type_field.to_string()))?;
     let kind = Kind::parse(kind_name)?;
 
     let time = optional_number(map, "time")?;
@@ -191,10 +191,20 @@ pub(super) fn event_from_map(map: &Value, line: u32, notes: &mut Notes) -> Resul
     let key = map.get("key").cloned();
     let value = match map.get("value") {
         Some(value) => value.clone(),
+        // A read without an answer must not count as a read of nil.
         None if kind == Kind::Ok => Value::missing(),
         None => Value::Nil,
     };
     Event { process, kind, function, key, value, time, index, line }.validated()
+}
+
+/// The field `:f` of an event. Histories for Elle, Jepsen's checker of transactions, may omit it.
+fn function_of(map: &Value) -> Result<Value, Problem> {
+    match (map.get("f"), map.get("value")) {
+        (Some(function), _) => Ok(function.clone()),
+        (None, Some(value)) if parse_transaction(value).is_ok() => Ok(Value::text(TRANSACTION)),
+        (None, _) => Err(Problem::MissingField { name: "f" }),
+    }
 }
 
 /// The number in a field, in billionths, or `None` if the field is absent or nil.
@@ -213,6 +223,7 @@ fn note_custom_fields(
     line: u32,
     notes: &mut Notes,
 ) -> Result<(), Problem> {
+    // Separate the standard fields from the others. A map can have one twice, as `:f` and `"f"`.
     let mut is_present = [false; FIELDS.len()];
     let mut custom_names = Vec::new();
     for (key, _) in fields {

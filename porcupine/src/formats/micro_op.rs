@@ -6,6 +6,9 @@
 use super::error::wrong_value;
 use super::{Problem, Value};
 
+/// The name of the function whose argument is a transaction.
+pub(super) const TRANSACTION: &str = "txn";
+
 /// One step of a transaction, written as `[function key value]`.
 #[derive(Clone, Copy)]
 pub(super) struct MicroOp<'a> {

@@ -2,7 +2,7 @@
 //! Porcupine.
 //!
 //! ```text
-//!   bytes ── open ──► text ── Records::read ──► records ── history ──► operations of one model
+//!   bytes ─ unpack ─► text ── Records::read ──► records ── history ──► operations of one model
 //!            gzip,            JSON lines,         process, function,       Input, Output
 //!            zstd             EDN, logs           value, outcome
 //! ```
@@ -33,12 +33,16 @@ mod annotations;
 mod answers;
 mod convert;
 mod decode;
+mod detect;
 mod edn;
 mod error;
+mod event_order;
 mod events;
 mod jepsen;
 mod json;
+mod json_operation;
 mod jsonl;
+mod key_names;
 mod micro_op;
 mod nearest;
 mod notes;
@@ -47,13 +51,12 @@ mod packed;
 mod readable;
 mod record;
 mod scan;
-mod transactions;
+mod type_check;
 mod value;
 
 use std::io::BufRead;
 
 use crate::models::{AppendKv, VersionedKv, append_kv, versioned_kv};
-use packed::to_utf8;
 use scan::{InvalidUtf8, count_newlines, read_text};
 
 pub use annotations::annotations;
@@ -67,9 +70,8 @@ pub use error::{Error, Problem};
 pub use nearest::nearest;
 pub use notes::Notes;
 pub use packed::unpack;
-pub use readable::balances;
+pub use readable::{balances, one_list_each};
 pub use record::{History, KeyedHistory, Outcome, Record, Records, Renames, Unit};
-pub use transactions::one_list_each;
 pub use value::Value;
 
 /// The format of a history file.
@@ -87,66 +89,6 @@ pub enum Format {
     /// Jepsen's log in a file or from the console, old or new. Lines about operations are read as
     /// in [`Format::Txt`]; all others are skipped.
     Log,
-}
-
-impl Format {
-    /// Detects the format from the beginning of a text. Needs the first few thousand bytes.
-    ///
-    /// `None` if no format matches.
-    pub fn detect(beginning: &[u8]) -> Option<Format> {
-        let mut bytes = Vec::new();
-        // The text may end in the middle of a character.
-        let _ = to_utf8(beginning).ok()?.read_to_end(&mut bytes);
-        let text = String::from_utf8_lossy(&bytes);
-        if text.trim_start().is_empty() {
-            return None;
-        }
-
-        let text = skip_leading_comments(&text);
-        let Some(first_line) = text.lines().next() else {
-            // There are only comments, which is an empty history in EDN.
-            return Some(Format::Edn);
-        };
-        if starts_like_json(text) {
-            Some(Format::JsonLines)
-        } else if first_line.starts_with(['{', '[', '(', '#']) {
-            Some(Format::Edn)
-        } else if text.lines().any(|line| jepsen::logged_message(line).is_some()) {
-            Some(Format::Log)
-        } else if starts_with_process_and_type(first_line) {
-            Some(Format::Txt)
-        } else {
-            None
-        }
-    }
-}
-
-/// Skips white space and the comments of any format. A `#` before a name is an EDN tag.
-fn skip_leading_comments(text: &str) -> &str {
-    let mut text = text.trim_start();
-    while ["//", ";", "# ", "#!", "#\n"].iter().any(|prefix| text.starts_with(prefix)) {
-        text = text.split_once('\n').map_or("", |(_, rest)| rest.trim_start());
-    }
-    text
-}
-
-/// Whether the text begins with a JSON object, or with an array of them.
-fn starts_like_json(text: &str) -> bool {
-    let first_value = text.strip_prefix('[').map_or(text, str::trim_start);
-    let Some(fields) = first_value.strip_prefix('{').map(str::trim_start) else { return false };
-    match fields.strip_prefix('"').and_then(|rest| rest.split_once('"')) {
-        // In EDN, unlike JSON, the name of a field is not followed by a colon.
-        Some((_name, rest)) => rest.trim_start().starts_with(':'),
-        None => fields.starts_with('}'),
-    }
-}
-
-/// Whether a line begins like `0 :invoke`.
-fn starts_with_process_and_type(line: &str) -> bool {
-    let mut words = line.split_ascii_whitespace();
-    let process = words.next().unwrap_or_default();
-    let is_process = process.starts_with([':', '"']) || process.parse::<i64>().is_ok();
-    is_process && words.next().is_some_and(|kind| kind.starts_with(':'))
 }
 
 /// Reads JSON lines for [`VersionedKv`].

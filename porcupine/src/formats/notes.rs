@@ -2,6 +2,9 @@
 //!
 //! A verdict is misleading if the check has silently skipped a part of the file. So the readers
 //! count everything that they ignore, and the command prints the counts with the verdict.
+//!
+//! The readers also give new numbers to some clients. The notes remember these, so that a report
+//! can refer to each client as the file does.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -82,7 +85,10 @@ impl Notes {
 
 impl fmt::Display for Notes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let kind = |(kind, count, line)| format!("{kind} ({count}, first in line {line})");
-        f.write_str(&self.kinds().map(kind).collect::<Vec<_>>().join(", "))
+        let entries: Vec<String> = self
+            .kinds()
+            .map(|(kind, count, line)| format!("{kind} ({count}, first in line {line})"))
+            .collect();
+        f.write_str(&entries.join(", "))
     }
 }

@@ -16,8 +16,11 @@ use porcupine_core::models::keyed;
 
 use super::value::Value;
 
-/// The `line` of an [`Outcome::Ok`] that is a separate event on the line of its call. Its true
-/// number would make the two events look like a single object. Real lines count from 1.
+/// Replaces the line number of an answer that is a separate event on the same line as its call, as
+/// in an EDN file without line breaks.
+///
+/// The public [`Record`] has no field for its layout, so [`Record::is_single_object`] compares the
+/// two line numbers. Real lines count from 1, which makes this one differ from that of any call.
 pub(super) const EVENT_ON_LINE_OF_CALL: u32 = 0;
 
 /// The unit of the times in a history.
@@ -80,9 +83,14 @@ impl Record {
 /// The outcome of a call, as the client saw it. `time` is when the call returned.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// The operation happened. If the file has no answer, `value` is an empty [`Value::Other`].
-    /// `line` is 0 if the answer is a separate event on the same line as its call.
-    Ok { time: u64, value: Value, line: u32 },
+    /// The operation happened.
+    Ok {
+        time: u64,
+        /// The answer, or an empty [`Value::Other`] if the file has none.
+        value: Value,
+        /// The line of the answer, or 0 if it is a separate event on the same line as its call.
+        line: u32,
+    },
     /// The operation happened, and its answer has a name, such as `Differs` for a compare-and-set.
     Named { time: u64, name: Box<str> },
     /// The operation did not happen.

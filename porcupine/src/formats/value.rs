@@ -1,4 +1,8 @@
 //! The values that occur in history files, whether in JSON or in EDN, Clojure's data notation.
+//!
+//! Both parsers produce the same untyped [`Value`], so the rest of the reader does not depend on
+//! the syntax. Values have a total order, because they serve as keys of maps and as members of sets
+//! and priority queues.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -51,34 +55,29 @@ enum Kind {
 }
 
 impl Value {
+    // ---- constructors ----
+
     /// A string.
     pub fn text(text: &str) -> Value {
         Value::Text(text.into())
     }
 
-    /// The placeholder for a missing answer, which readers must not confuse with `nil`.
-    pub(super) fn missing() -> Value {
-        Value::Other("".into())
-    }
-
-    /// Whether this is [`Value::missing`].
-    pub(super) fn is_missing(&self) -> bool {
-        matches!(self, Value::Other(text) if text.is_empty())
-    }
-
-    /// Whether this is a filler that recorders write in an unused field: nil, or an empty string
-    /// without a version.
-    pub(super) fn is_blank(&self) -> bool {
-        match self.unversioned() {
-            (Value::Nil, 0) => true,
-            (Value::Text(text) | Value::Other(text), 0) => text.is_empty(),
-            _ => false,
-        }
-    }
-
     /// A sequence.
     pub fn seq(values: impl IntoIterator<Item = Value>) -> Value {
         Value::Seq(values.into_iter().collect())
+    }
+
+    /// Builds a map from entries in any order. A duplicate key is an error.
+    pub(super) fn map(mut entries: Vec<(Value, Value)>) -> Result<Value, String> {
+        entries.sort();
+        for pair in entries.windows(2) {
+            if let [(key, _), (next_key, _)] = pair
+                && key == next_key
+            {
+                return Err(format!("duplicate field {key}"));
+            }
+        }
+        Ok(Value::Map(entries.into()))
     }
 
     /// Reads one value in EDN.
@@ -94,6 +93,8 @@ impl Value {
             more => Err(format!("{more:?} follows the value")),
         }
     }
+
+    // ---- accessors, which return `None` for another kind of value ----
 
     /// The members of a sequence.
     pub fn as_seq(&self) -> Option<&[Value]> {
@@ -119,28 +120,6 @@ impl Value {
         }
     }
 
-    /// A number, which may have a fraction, in billionths. [`Scale`](super::numbering::Scale)
-    /// turns the times of a file into whole numbers.
-    pub(super) fn as_time(&self) -> Option<i128> {
-        match self {
-            Value::Int(time) => Some(i128::from(*time) * BILLION),
-            Value::Other(time) => {
-                let time = time.trim_end_matches('M').parse::<f64>().ok()?;
-                (time.abs() < MAX_MAGNITUDE).then_some((time * BILLION as f64) as i128)
-            }
-            _ => None,
-        }
-    }
-
-    /// Splits a map with the fields `value` and `version` into the two. Any other value is returned
-    /// whole, with version 0.
-    pub(super) fn unversioned(&self) -> (&Value, i64) {
-        match (self.get("value"), self.get("version").and_then(Value::as_int)) {
-            (Some(value), Some(version)) => (value, version),
-            _ => (self, 0),
-        }
-    }
-
     /// The name that a keyword, a string or a symbol spells.
     pub fn as_name(&self) -> Option<&str> {
         match self {
@@ -156,6 +135,67 @@ impl Value {
             matches!(key, Value::Keyword(_) | Value::Text(_)) && key.as_name() == Some(name)
         };
         entries.iter().find(|(key, _)| has_name(key)).map(|(_, value)| value)
+    }
+
+    /// A number, which may have a fraction, in billionths. [`Scale`](super::numbering::Scale)
+    /// turns the times of a file into whole numbers.
+    pub(super) fn as_time(&self) -> Option<i128> {
+        match self {
+            Value::Int(time) => Some(i128::from(*time) * BILLION),
+            Value::Other(time) => {
+                // EDN marks an exact decimal with the suffix `M`.
+                let time = time.trim_end_matches('M').parse::<f64>().ok()?;
+                (time.abs() < MAX_MAGNITUDE).then_some((time * BILLION as f64) as i128)
+            }
+            _ => None,
+        }
+    }
+
+    /// The numeric value of any kind of number, as precisely as a double can hold it. EDN writes
+    /// a ratio as `1/3`, and an exact decimal as `0.5M`.
+    fn as_f64(&self) -> Option<f64> {
+        match self {
+            Value::Int(number) => Some(*number as f64),
+            Value::Other(text) => match text.split_once('/') {
+                Some((numerator, denominator)) => {
+                    Some(numerator.parse::<f64>().ok()? / denominator.parse::<f64>().ok()?)
+                }
+                None => text.trim_end_matches('M').parse().ok(),
+            },
+            _ => None,
+        }
+    }
+
+    // ---- conventions of history files ----
+
+    /// The placeholder for an answer that the file leaves out, which readers must not confuse with
+    /// `nil`. No parsed value equals it, because none has an empty printed form.
+    pub(super) fn missing() -> Value {
+        Value::Other("".into())
+    }
+
+    /// Whether this is [`Value::missing`].
+    pub(super) fn is_missing(&self) -> bool {
+        matches!(self, Value::Other(text) if text.is_empty())
+    }
+
+    /// Whether this is a filler that recorders write in an unused field: nil, or an empty string
+    /// without a version.
+    pub(super) fn is_blank(&self) -> bool {
+        match self.unversioned() {
+            (Value::Nil, 0) => true,
+            (Value::Text(text) | Value::Other(text), 0) => text.is_empty(),
+            _ => false,
+        }
+    }
+
+    /// Splits a map with the fields `value` and `version` into the two. Any other value is returned
+    /// whole, with version 0.
+    pub(super) fn unversioned(&self) -> (&Value, i64) {
+        match (self.get("value"), self.get("version").and_then(Value::as_int)) {
+            (Some(value), Some(version)) => (value, version),
+            _ => (self, 0),
+        }
     }
 
     /// Adds the numbers and names in this value, or in its members, to `scalars`.
@@ -180,20 +220,7 @@ impl Value {
         }
     }
 
-    /// The numeric value of any kind of number, as precisely as a double can hold it. EDN writes
-    /// a ratio as `1/3`, and an exact decimal as `0.5M`.
-    fn as_f64(&self) -> Option<f64> {
-        match self {
-            Value::Int(number) => Some(*number as f64),
-            Value::Other(text) => match text.split_once('/') {
-                Some((numerator, denominator)) => {
-                    Some(numerator.parse::<f64>().ok()? / denominator.parse::<f64>().ok()?)
-                }
-                None => text.trim_end_matches('M').parse().ok(),
-            },
-            _ => None,
-        }
-    }
+    // ---- ordering ----
 
     fn kind(&self) -> Kind {
         match self {
@@ -210,40 +237,36 @@ impl Value {
         }
     }
 
-    /// Builds a map from entries in any order. A duplicate key is an error.
-    pub(super) fn map(mut entries: Vec<(Value, Value)>) -> Result<Value, String> {
-        entries.sort();
-        for pair in entries.windows(2) {
-            if let [(key, _), (next_key, _)] = pair
-                && key == next_key
-            {
-                return Err(format!("duplicate field {key}"));
-            }
+    /// Compares two numbers of any notation by magnitude, and other values by their kind.
+    fn cmp_magnitude_or_kind(&self, other: &Value) -> Ordering {
+        match (self.as_f64(), other.as_f64()) {
+            (Some(left), Some(right)) => left.total_cmp(&right),
+            _ => self.kind().cmp(&other.kind()),
         }
-        Ok(Value::Map(entries.into()))
+    }
+
+    /// Orders different values of equal magnitude or kind, such as 1 and 1.0. An integer comes
+    /// first, and the others follow in the order of their printed forms.
+    fn tie_breaker(&self) -> Option<&str> {
+        match self {
+            Value::Other(text) => Some(text),
+            _ => None,
+        }
     }
 }
 
 impl Ord for Value {
     fn cmp(&self, other: &Value) -> Ordering {
-        use Value::{Bool, Int, Keyword, Map, Other, Seq, Set, Text};
+        use Value::{Bool, Int, Keyword, Map, Seq, Set, Text};
         match (self, other) {
-            (Bool(one), Bool(other)) => one.cmp(other),
-            (Int(one), Int(other)) => one.cmp(other),
-            (Text(one), Text(other)) | (Keyword(one), Keyword(other)) => one.cmp(other),
-            (Seq(one), Seq(other)) | (Set(one), Set(other)) => one.cmp(other),
-            (Map(one), Map(other)) => one.cmp(other),
-            _ => {
-                let by_magnitude_or_kind = match (self.as_f64(), other.as_f64()) {
-                    (Some(one), Some(other)) => one.total_cmp(&other),
-                    _ => self.kind().cmp(&other.kind()),
-                };
-                // Break ties, because 1 and 1.0 are different values.
-                by_magnitude_or_kind.then_with(|| match (self, other) {
-                    (Other(one), Other(other)) => one.cmp(other),
-                    _ => matches!(self, Other(_)).cmp(&matches!(other, Other(_))),
-                })
-            }
+            (Bool(left), Bool(right)) => left.cmp(right),
+            (Int(left), Int(right)) => left.cmp(right),
+            (Text(left), Text(right)) | (Keyword(left), Keyword(right)) => left.cmp(right),
+            (Seq(left), Seq(right)) | (Set(left), Set(right)) => left.cmp(right),
+            (Map(left), Map(right)) => left.cmp(right),
+            _ => self
+                .cmp_magnitude_or_kind(other)
+                .then_with(|| self.tie_breaker().cmp(&other.tie_breaker())),
         }
     }
 }

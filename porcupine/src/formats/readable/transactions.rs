@@ -4,47 +4,12 @@
 //! the steps `[:r key nil]` and `[:w key value]`, and lists `[:r key nil]` and `[:append key
 //! value]`.
 
-use porcupine_core::Model;
 use porcupine_core::models::{ListAppend, MultiRegister, list_append, multi_register};
 
-use super::error::wrong_value;
-use super::micro_op::{MicroOp, parse_transaction};
-use super::{Call, Problem, Readable, Records, Value};
-
-type Request<M> = <M as Model>::Input;
-type Answer<M> = <M as Model>::Output;
-
-/// Extracts the results of a transaction's reads. The answer repeats the transaction with these
-/// results filled in: `[[:r :x nil]]` is answered with `[[:r :x 3]]`. `to_access` converts the
-/// steps to the model's type.
-fn read_results<'a, A: PartialEq>(
-    called: &[A],
-    answer: &'a Value,
-    to_access: fn(MicroOp<'_>) -> Result<A, Problem>,
-) -> Result<Vec<&'a Value>, Problem> {
-    let steps = parse_transaction(answer)?;
-    if steps.len() != called.len() {
-        return Err(wrong_value("the answer", answer, "as many steps as were asked for"));
-    }
-
-    let mut results = Vec::new();
-    for (index, (called, step)) in called.iter().zip(steps).enumerate() {
-        let raw_step = answer.as_seq().map_or(answer, |steps| &steps[index]);
-        let what = || format!("step {} of the answer", index + 1);
-        if to_access(step).as_ref() != Ok(called) {
-            return Err(wrong_value(what(), raw_step, "the function and the key of the call"));
-        }
-        if raw_step.as_pair().is_some() {
-            let expected = "[function key value], with the result of the read";
-            return Err(wrong_value(what(), raw_step, expected));
-        }
-
-        if step.is_read() {
-            results.push(step.value);
-        }
-    }
-    Ok(results)
-}
+use super::{Answer, Request, non_nil};
+use crate::formats::error::wrong_value;
+use crate::formats::micro_op::{MicroOp, TRANSACTION, parse_transaction};
+use crate::formats::{Call, Problem, Readable, Records, Value};
 
 fn register_access(
     MicroOp { function, key, value }: MicroOp<'_>,
@@ -62,7 +27,7 @@ fn register_access(
 }
 
 impl Readable for MultiRegister<Value, Value> {
-    const FUNCTIONS: &'static [&'static str] = &["txn"];
+    const FUNCTIONS: &'static [&'static str] = &[TRANSACTION];
 
     fn is_argument(_function: &str, value: &Value) -> bool {
         parse_transaction(value).is_ok()
@@ -74,7 +39,7 @@ impl Readable for MultiRegister<Value, Value> {
 
     fn output(&self, input: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
         let results = read_results(input, answer, register_access)?;
-        Ok(results.into_iter().map(|value| (*value != Value::Nil).then(|| value.clone())).collect())
+        Ok(results.into_iter().map(non_nil).collect())
     }
 }
 
@@ -89,7 +54,7 @@ fn list_access(
 }
 
 impl Readable for ListAppend<Value, Value> {
-    const FUNCTIONS: &'static [&'static str] = &["txn"];
+    const FUNCTIONS: &'static [&'static str] = &[TRANSACTION];
 
     fn is_argument(_function: &str, value: &Value) -> bool {
         parse_transaction(value).is_ok()
@@ -116,4 +81,38 @@ pub fn one_list_each(records: &Records) -> bool {
         parse_transaction(&record.value)
             .is_ok_and(|steps| steps.windows(2).all(|pair| pair[0].key == pair[1].key))
     })
+}
+
+/// Extracts the results of a transaction's reads. The answer repeats the transaction with these
+/// results filled in: `[[:r :x nil]]` is answered with `[[:r :x 3]]`. `to_access` converts the
+/// steps to the model's type.
+fn read_results<'a, A: PartialEq>(
+    called: &[A],
+    answer: &'a Value,
+    to_access: fn(MicroOp<'_>) -> Result<A, Problem>,
+) -> Result<Vec<&'a Value>, Problem> {
+    let steps = parse_transaction(answer)?;
+    if steps.len() != called.len() {
+        return Err(wrong_value("the answer", answer, "as many steps as were asked for"));
+    }
+
+    let mut results = Vec::new();
+    for (index, (access, step)) in called.iter().zip(steps).enumerate() {
+        // Errors quote the step as the file has it.
+        let raw_step = answer.as_seq().map_or(answer, |steps| &steps[index]);
+        let what = || format!("step {} of the answer", index + 1);
+        if to_access(step).as_ref() != Ok(access) {
+            return Err(wrong_value(what(), raw_step, "the function and the key of the call"));
+        }
+        // Only a call may shorten a read to `[:r key]`.
+        if raw_step.as_pair().is_some() {
+            let expected = "[function key value], with the result of the read";
+            return Err(wrong_value(what(), raw_step, expected));
+        }
+
+        if step.is_read() {
+            results.push(step.value);
+        }
+    }
+    Ok(results)
 }
