@@ -18,6 +18,9 @@
 //!
 //! A transaction that never returned is assumed not to have happened, unless a read shows a value
 //! that it appended.
+//!
+//! The procedure charges its steps and its memory to the budget of the check, with
+//! [`Partition::count`] and [`Partition::hold`]. If that runs out, the result is [`Undecided`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +28,7 @@ use porcupine_core::models::list_append::{Access, Input, Output};
 use porcupine_core::{Interval, Partition};
 
 use super::decision::NotAccepted::{self, Illegal, Undecided};
+use super::graph::Graph;
 
 type Transaction<'a, K, V> = Interval<'a, Input<K, V>, Output<V>>;
 /// The index of a transaction in its partition, which is also its node in the [`Graph`].
@@ -71,33 +75,28 @@ pub(super) fn decide<K: Ord, V: Ord>(
         record_accesses(&mut lists, id, transaction)?;
     }
 
-    // A transaction has happened if it returned, or if one of its values was read.
-    let mut happened: Vec<bool> =
-        transactions.iter().map(|transaction| transaction.output.is_some()).collect();
     let mut append_orders = Vec::new();
     for list in lists.values() {
         partition.count(1 + list.longest_read.len()).ok_or(Undecided)?;
-        let append_order = list.append_order()?;
-        for appender in &append_order {
-            happened[*appender] = true;
-        }
-        append_orders.push(append_order);
+        append_orders.push(list.append_order()?);
     }
+    let happened = which_happened(&transactions, &append_orders);
 
     // Collect the constraints on the order.
-    let mut graph = Graph { node_count: transactions.len(), edges: Vec::new() };
+    let mut graph = Graph::with_nodes(transactions.len());
     for (list, append_order) in lists.values().zip(&append_orders) {
-        graph.add_list(list, append_order, &happened);
+        add_list_order(&mut graph, list, append_order, &happened);
     }
-    graph.add_real_time(&transactions, partition.positions());
+    add_real_time(&mut graph, &transactions, partition.positions());
+    // A link keeps two transactions of one client in order although their intervals overlap.
     for (id, link) in links.into_iter().enumerate() {
         if let Some(predecessor) = link {
             graph.add_edge(predecessor, id);
         }
     }
-    partition.hold(graph.edges.len() * size_of::<Edge>()).ok_or(Undecided)?;
+    partition.hold(graph.bytes()).ok_or(Undecided)?;
 
-    // Execute one order that satisfies them.
+    // Execute one order that satisfies them, skipping the auxiliary nodes.
     let mut state = BTreeMap::new();
     for node in graph.topological_order().ok_or(Illegal)? {
         if node < transactions.len() && happened[node] {
@@ -145,6 +144,81 @@ fn record_accesses<'a, K: Ord, V: Ord>(
     if has_surplus_answer { Err(Illegal) } else { Ok(()) }
 }
 
+/// For each transaction, whether it has happened: it returned, or one of its values was read.
+fn which_happened<K, V>(
+    transactions: &[Transaction<'_, K, V>],
+    append_orders: &[Vec<TransactionId>],
+) -> Vec<bool> {
+    let mut happened: Vec<bool> =
+        transactions.iter().map(|transaction| transaction.output.is_some()).collect();
+    for appender in append_orders.iter().flatten() {
+        happened[*appender] = true;
+    }
+    happened
+}
+
+/// Adds the constraints that one list reveals.
+fn add_list_order<V>(
+    graph: &mut Graph,
+    list: &List<'_, V>,
+    append_order: &[TransactionId],
+    happened: &[bool],
+) {
+    // Three groups follow the last value that was read, in this order: the reads of the whole
+    // list, a transaction that reads it all and then appends, and the appends that nobody read.
+    // Two auxiliary nodes separate the groups.
+    let after_reads = graph.add_nodes(1);
+    let before_unread = graph.add_nodes(1);
+    graph.add_edge(after_reads, before_unread);
+
+    for pair in append_order.windows(2).filter(|pair| pair[0] != pair[1]) {
+        graph.add_edge(pair[0], pair[1]);
+    }
+    if let Some(last) = append_order.last() {
+        graph.add_edge(*last, after_reads);
+    }
+
+    let mut unread_appenders: BTreeSet<TransactionId> =
+        list.appenders.values().copied().filter(|appender| happened[*appender]).collect();
+    for appender in append_order {
+        unread_appenders.remove(appender);
+    }
+
+    // A read comes after the last append that it saw, and before the next one.
+    let mut reading_appenders = BTreeSet::new();
+    for &ListRead { reader, prefix_len } in &list.reads {
+        if let Some(last_seen) = append_order[..prefix_len].last() {
+            graph.add_edge(*last_seen, reader);
+        }
+        match append_order.get(prefix_len) {
+            Some(next) if *next == reader => {}
+            Some(next) => graph.add_edge(reader, *next),
+            None if unread_appenders.contains(&reader) => {
+                graph.add_edge(after_reads, reader);
+                graph.add_edge(reader, before_unread);
+                reading_appenders.insert(reader);
+            }
+            None => graph.add_edge(reader, after_reads),
+        }
+    }
+
+    for appender in unread_appenders.difference(&reading_appenders) {
+        graph.add_edge(before_unread, *appender);
+    }
+}
+
+/// Adds the constraints of real time. A chain of nodes stands for the `positions` of all calls and
+/// returns, and each transaction lies between the nodes of its own call and return.
+fn add_real_time<I, O>(graph: &mut Graph, transactions: &[Interval<'_, I, O>], positions: u32) {
+    let first = graph.add_chain(positions as usize);
+    for (id, transaction) in transactions.iter().enumerate() {
+        graph.add_edge(first + transaction.call as usize, id);
+        if transaction.output.is_some() {
+            graph.add_edge(id, first + transaction.end as usize);
+        }
+    }
+}
+
 /// Applies a transaction to the lists in `state`. Fails if a read differs from its recorded answer.
 fn execute<'a, K: Ord, V: Eq>(
     state: &mut BTreeMap<&'a K, Vec<&'a V>>,
@@ -162,122 +236,4 @@ fn execute<'a, K: Ord, V: Eq>(
         }
     }
     Ok(())
-}
-
-/// The constraint that one node must precede another.
-struct Edge {
-    from: usize,
-    to: usize,
-}
-
-/// The ordering constraints. The first nodes are the transactions. The others are auxiliary points
-/// in time, which let m transactions precede n others with m + n edges instead of m × n.
-struct Graph {
-    node_count: usize,
-    edges: Vec<Edge>,
-}
-
-impl Graph {
-    /// Adds auxiliary nodes, and returns the first of them.
-    fn add_nodes(&mut self, count: usize) -> usize {
-        self.node_count += count;
-        self.node_count - count
-    }
-
-    #[inline]
-    fn add_edge(&mut self, from: usize, to: usize) {
-        self.edges.push(Edge { from, to });
-    }
-
-    /// Adds the constraints that one list reveals.
-    fn add_list<V>(
-        &mut self,
-        list: &List<'_, V>,
-        append_order: &[TransactionId],
-        happened: &[bool],
-    ) {
-        // Three groups follow the last value that was read, in this order: the reads of the whole
-        // list, a transaction that reads it all and then appends, and the appends that nobody read.
-        // Two auxiliary nodes separate the groups.
-        let after_reads = self.add_nodes(1);
-        let before_unread = self.add_nodes(1);
-        self.add_edge(after_reads, before_unread);
-
-        for pair in append_order.windows(2).filter(|pair| pair[0] != pair[1]) {
-            self.add_edge(pair[0], pair[1]);
-        }
-        if let Some(last) = append_order.last() {
-            self.add_edge(*last, after_reads);
-        }
-
-        let mut unread_appenders: BTreeSet<TransactionId> =
-            list.appenders.values().copied().filter(|appender| happened[*appender]).collect();
-        for appender in append_order {
-            unread_appenders.remove(appender);
-        }
-
-        // A read comes after the last append that it saw, and before the next one.
-        let mut reading_appenders = BTreeSet::new();
-        for &ListRead { reader, prefix_len } in &list.reads {
-            if let Some(last_seen) = append_order[..prefix_len].last() {
-                self.add_edge(*last_seen, reader);
-            }
-            match append_order.get(prefix_len) {
-                Some(next) if *next == reader => {}
-                Some(next) => self.add_edge(reader, *next),
-                None if unread_appenders.contains(&reader) => {
-                    self.add_edge(after_reads, reader);
-                    self.add_edge(reader, before_unread);
-                    reading_appenders.insert(reader);
-                }
-                None => self.add_edge(reader, after_reads),
-            }
-        }
-
-        for appender in unread_appenders.difference(&reading_appenders) {
-            self.add_edge(before_unread, *appender);
-        }
-    }
-
-    /// Adds a chain with a node for each call and return, and puts each transaction between its
-    /// two.
-    fn add_real_time<I, O>(&mut self, transactions: &[Interval<'_, I, O>], positions: u32) {
-        let first = self.add_nodes(positions as usize);
-        self.edges.extend((first + 1..self.node_count).map(|to| Edge { from: to - 1, to }));
-
-        for (id, transaction) in transactions.iter().enumerate() {
-            self.add_edge(first + transaction.call as usize, id);
-            if transaction.output.is_some() {
-                self.add_edge(id, first + transaction.end as usize);
-            }
-        }
-    }
-
-    /// The nodes in an order that follows all edges (Kahn 1962), or `None` if there is a cycle.
-    fn topological_order(self) -> Option<Vec<usize>> {
-        // Count the incoming edges of each node, and link its outgoing edges into a list.
-        let mut in_degree = vec![0u32; self.node_count];
-        let mut first_edge = vec![None; self.node_count];
-        let mut next_edge = Vec::with_capacity(self.edges.len());
-        for (index, edge) in self.edges.iter().enumerate() {
-            in_degree[edge.to] += 1;
-            next_edge.push(first_edge[edge.from].replace(index));
-        }
-
-        // A node joins the order once all its predecessors have. The order also serves as the
-        // queue.
-        let mut order: Vec<_> = (0..self.node_count).filter(|node| in_degree[*node] == 0).collect();
-        let mut visited = 0;
-        while let Some(&node) = order.get(visited) {
-            for index in std::iter::successors(first_edge[node], |index| next_edge[*index]) {
-                let successor = self.edges[index].to;
-                in_degree[successor] -= 1;
-                if in_degree[successor] == 0 {
-                    order.push(successor);
-                }
-            }
-            visited += 1;
-        }
-        (order.len() == self.node_count).then_some(order)
-    }
 }

@@ -53,6 +53,7 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for KeyValue<V> {
         None
     }
 
+    /// An `output` of `None` belongs to a call that never returned, so any answer is possible.
     fn step(
         &self,
         state: &Option<V>,
@@ -86,29 +87,19 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for KeyValue<V> {
         let mut operations = Vec::new();
         for (input, output) in partition.answers() {
             partition.count(1)?;
-            let input = match input {
-                Input::Get => register::Input::Read,
-                Input::Put(value) => register::Input::Write(Some(value)),
-                Input::Cas(old, new) => register::Input::Cas(old.as_ref(), new.as_ref()),
-                Input::Delete => return None,
-            };
-            let output = match output {
-                None => None,
-                Some(Output::Value(seen)) => Some(register::Output::Value(Some(seen.as_ref()))),
-                Some(Output::Done) => Some(register::Output::Done),
-                Some(Output::Differs) => Some(register::Output::Differs),
-                Some(Output::Found(_)) => return None,
-            };
-            operations.push((input, output));
+            operations.push(to_register_operation(input, output)?);
         }
 
         partition.translated(&operations, |register| Register::starting_at(None).decide(register))
     }
 
+    /// A delete that found a value has both observed the key and changed it.
     fn reads_and_writes(&self, _input: &Self::Input, output: &Self::Output) -> bool {
         matches!(output, Output::Found(true))
     }
 
+    /// Whether a get in `found` returned the value that `input` writes. An explanation of a
+    /// violation lists such writes.
     fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
         let (Input::Put(value) | Input::Cas(_, Some(value))) = input else {
             return Written::Unseen;
@@ -142,4 +133,28 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for KeyValue<V> {
     fn describe_state(&self, state: &Option<V>) -> String {
         state.as_ref().map_or("nothing".into(), |value| format!("{value:?}"))
     }
+}
+
+/// A request to a register, and its answer if it has one.
+type RegisterOperation<V> = (register::Input<V>, Option<register::Output<V>>);
+
+/// Translates an operation on the key. Returns `None` for a delete, which a register does not have.
+fn to_register_operation<'a, V>(
+    input: &'a Input<V>,
+    output: Option<&'a Output<V>>,
+) -> Option<RegisterOperation<Option<&'a V>>> {
+    let input = match input {
+        Input::Get => register::Input::Read,
+        Input::Put(value) => register::Input::Write(Some(value)),
+        Input::Cas(old, new) => register::Input::Cas(old.as_ref(), new.as_ref()),
+        Input::Delete => return None,
+    };
+    let output = match output {
+        None => None,
+        Some(Output::Value(seen)) => Some(register::Output::Value(Some(seen.as_ref()))),
+        Some(Output::Done) => Some(register::Output::Done),
+        Some(Output::Differs) => Some(register::Output::Differs),
+        Some(Output::Found(_)) => return None,
+    };
+    Some((input, output))
 }

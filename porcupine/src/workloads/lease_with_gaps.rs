@@ -1,8 +1,13 @@
 //! A [lease](crate::models::lease) whose fencing tokens rise by any amount, as the revisions of a
 //! store do. Requests and answers are those of that model.
 //!
+//! A lease is a lock that may expire at any time. Each acquire that is granted returns a *fencing
+//! token*, which is higher than all earlier ones. Its holder passes it to renew or release the
+//! lease.
+//!
 //! An acquire that never returned may have got any higher token. So the state knows only a lower
-//! bound, until an answer shows the token.
+//! bound, until an answer shows the token. For example, after the token 17 and such an acquire, the
+//! token is at least 18, and a successful `Renew(23)` then reveals it.
 
 use std::collections::BTreeSet;
 
@@ -61,6 +66,7 @@ impl State {
             (Acquire, Some(Output::Granted(token))) if Some(token) > self.min_token() => {
                 Some(State::Known { token, runs: true })
             }
+            // An acquire is refused only while somebody holds the lease.
             (Acquire, Some(Output::Refused)) => self.assuming_valid(),
 
             // A lease may expire at any time, so a release that never returned is never needed to
@@ -134,7 +140,9 @@ impl Model for LeaseWithGaps {
         output.is_none() && *input != Input::Acquire
     }
 
-    /// Relies on the fact that tokens never decrease.
+    /// Prunes the search, using the fact that tokens never decrease. Once the lease has passed a
+    /// token, no operation can succeed with it ([`Outlook::Never`]), and its refusal is always
+    /// legal and has no effect ([`Outlook::Spent`]).
     fn outlook(&self, state: &State, input: &Input, output: Option<&Output>) -> Outlook {
         let is_superseded = |token: &u64| Some(*token) < state.min_token();
         match (input, output) {

@@ -7,6 +7,7 @@
 mod appends;
 mod decision;
 mod frontier;
+mod graph;
 pub mod key_value;
 pub mod lease_with_gaps;
 mod registers;

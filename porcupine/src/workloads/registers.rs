@@ -9,6 +9,9 @@
 //!
 //! A transaction whose values nobody reads cannot obstruct any other, so it is placed as early as
 //! possible. A transaction that never returned is left out, unless a read shows one of its values.
+//!
+//! The procedure charges its steps and its memory to the budget of the check, with
+//! [`Partition::count`] and [`Partition::hold`]. If that runs out, the result is [`Undecided`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -215,20 +218,19 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
+    /// Succeeds once all transactions are done, and fails when no choice is left.
     fn run<I, O>(mut self, partition: &Partition<'_, I, O>) -> Result<(), NotAccepted> {
         let mut visited = BTreeSet::new();
         let mut bytes = 0;
         let mut stack: Vec<Frame> = Vec::new();
         let mut frontier = Frontier::new(self.spans);
         loop {
-            while let Some(id) = self.first_without_readers(&frontier) {
-                partition.count(1).ok_or(Undecided)?;
-                self.execute(id, &mut frontier);
-            }
+            self.execute_unread(&mut frontier, partition)?;
             if frontier.open.is_empty() {
                 return Ok(());
             }
 
+            // A set that was visited before is a dead end, so it adds no choices.
             if visited.insert(frontier.clone()) {
                 bytes += 2 * frontier.bytes(); // One copy is in `visited`, and one on the stack.
                 partition.hold(bytes).ok_or(Undecided)?;
@@ -237,15 +239,26 @@ impl Search<'_> {
                 stack.push(Frame { frontier, done_count: self.done.len(), untried });
             }
 
-            // Continue from the latest point that has a choice left.
-            while stack.pop_if(|frame| frame.untried.is_empty()).is_some() {}
-            let Some(frame) = stack.last_mut() else { return Err(Illegal) };
-            let id = frame.untried.pop().expect("frames without a choice were removed");
+            let (frame, id) = next_choice(&mut stack).ok_or(Illegal)?;
             partition.count(1).ok_or(Undecided)?;
             self.undo_to(frame.done_count);
             frontier = frame.frontier.clone();
             self.execute(id, &mut frontier);
         }
+    }
+
+    /// Executes transactions whose values nobody reads, as long as there are any that may come
+    /// next. They obstruct no others, so the search need not try alternatives.
+    fn execute_unread<I, O>(
+        &mut self,
+        frontier: &mut Frontier,
+        partition: &Partition<'_, I, O>,
+    ) -> Result<(), NotAccepted> {
+        while let Some(id) = self.first_without_readers(frontier) {
+            partition.count(1).ok_or(Undecided)?;
+            self.execute(id, frontier);
+        }
+        Ok(())
     }
 
     /// The transactions that may come next, in the order of their returns.
@@ -292,4 +305,12 @@ impl Search<'_> {
             }
         }
     }
+}
+
+/// Backtracks to the latest frame that has an untried transaction, and takes that transaction.
+fn next_choice(stack: &mut Vec<Frame>) -> Option<(&Frame, TransactionId)> {
+    let latest = stack.iter().rposition(|frame| !frame.untried.is_empty())?;
+    stack.truncate(latest + 1);
+    let id = stack[latest].untried.pop()?;
+    Some((&stack[latest], id))
 }
