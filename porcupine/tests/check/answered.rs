@@ -2,6 +2,8 @@
 //!
 //! The generators in `families` simulate a correct object. If the [`Shape`] says `violated`, they
 //! then falsify an answer, or return `None` if they find no suitable one.
+//!
+//! A *step* is the unit in which the checker counts its work, so the limits hold on every machine.
 
 use porcupine::models::{AppendKv, Queue, Register, Set};
 use porcupine::{Budget, Model, Operation, Options, Verdict, check_operations};
@@ -18,50 +20,57 @@ struct Tally {
     unknown: usize,
 }
 
-/// Checks and counts a history. If there is a verdict within the budget, it must be right.
-fn check_and_count<M: Model>(
-    tally: &mut Tally,
-    model: &M,
-    shape: &Shape,
-    history: Option<Vec<Operation<M::Input, M::Output>>>,
-) {
-    let Some(history) = history else { return };
-    let steps = STEPS_PER_OPERATION * OPERATIONS as u64;
-    let budget = Budget { steps: Some(steps), ..Budget::default() };
-    let options = Options { budget, ..Options::default() };
-    let verdict = check_operations(model, &history, &options).unwrap().verdict();
+impl Tally {
+    /// Checks and counts a history. If there is a verdict within the budget, it must be right.
+    fn check<M: Model>(
+        &mut self,
+        model: &M,
+        shape: &Shape,
+        history: Option<Vec<Operation<M::Input, M::Output>>>,
+    ) {
+        let Some(history) = history else { return };
+        let steps = STEPS_PER_OPERATION * OPERATIONS as u64;
+        let budget = Budget { steps: Some(steps), ..Budget::default() };
+        let options = Options { budget, ..Options::default() };
+        let verdict = check_operations(model, &history, &options).unwrap().verdict();
 
-    let expected = if shape.violated { Verdict::Illegal } else { Verdict::Ok };
-    tally.total += 1;
-    if verdict == Verdict::Unknown {
-        tally.unknown += 1;
-    } else {
-        assert_eq!(verdict, expected, "{shape:?}");
+        let expected = if shape.violated { Verdict::Illegal } else { Verdict::Ok };
+        self.total += 1;
+        if verdict == Verdict::Unknown {
+            self.unknown += 1;
+        } else {
+            assert_eq!(verdict, expected, "{shape:?}");
+        }
     }
+}
+
+/// Few to many clients, with and without calls that never return, both legal and illegal.
+fn varied_shapes() -> Vec<Shape> {
+    let mut shapes = Vec::new();
+    for (clients, crashed) in [(5, 0.0), (5, 0.2), (20, 0.05), (100, 0.0), (100, 0.2)] {
+        for violated in [false, true] {
+            for seed in [1, 2] {
+                shapes.push(Shape { clients, operations: OPERATIONS, crashed, violated, seed });
+            }
+        }
+    }
+    shapes
 }
 
 #[test]
 #[ignore = "endurance"]
 fn nineteen_of_twenty_are_answered_in_few_steps() {
     let mut tally = Tally::default();
-    for (clients, crashed) in [(5, 0.0), (5, 0.2), (20, 0.05), (100, 0.0), (100, 0.2)] {
-        for (violated, seed) in [(false, 1), (false, 2), (true, 1), (true, 2)] {
-            let shape = Shape { clients, operations: OPERATIONS, crashed, violated, seed };
-            check_and_count(&mut tally, &Queue::new(), &shape, queue(&shape));
-            for sets in [Sets::Values, Sets::Growing, Sets::Changing] {
-                check_and_count(&mut tally, &Set::new(), &shape, set(&shape, sets));
-            }
-            for writes in [Writes::Distinct, Writes::Chained] {
-                check_and_count(&mut tally, &Register::new(), &shape, register(&shape, writes));
-            }
-            for has_many_gets in [true, false] {
-                check_and_count(
-                    &mut tally,
-                    &AppendKv::new(),
-                    &shape,
-                    append(&shape, has_many_gets),
-                );
-            }
+    for shape in varied_shapes() {
+        tally.check(&Queue::new(), &shape, queue(&shape));
+        for sets in [Sets::Values, Sets::Growing, Sets::Changing] {
+            tally.check(&Set::new(), &shape, set(&shape, sets));
+        }
+        for writes in [Writes::Distinct, Writes::Chained] {
+            tally.check(&Register::new(), &shape, register(&shape, writes));
+        }
+        for has_many_gets in [true, false] {
+            tally.check(&AppendKv::new(), &shape, append(&shape, has_many_gets));
         }
     }
     assert!(tally.unknown * 20 <= tally.total, "{} of {} unknown", tally.unknown, tally.total);
@@ -73,7 +82,7 @@ fn a_register_with_few_values_is_answered() {
     let mut tally = Tally::default();
     for (clients, seed) in [(5, 1), (5, 2), (20, 1)] {
         let shape = Shape { clients, operations: OPERATIONS, crashed: 0.0, violated: false, seed };
-        check_and_count(&mut tally, &Register::new(), &shape, register(&shape, Writes::Few));
+        tally.check(&Register::new(), &shape, register(&shape, Writes::Few));
     }
     assert_eq!(tally.unknown, 0, "of {}", tally.total);
 }

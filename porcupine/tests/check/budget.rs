@@ -1,5 +1,8 @@
 //! If a budget ends the check, the verdict is unknown and the report names the limit. The limits on
 //! steps and memory always stop the check at the same point.
+//!
+//! `Operation::new` takes the client, the time and input of the call, and the time and output of
+//! the return.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -65,6 +68,7 @@ fn the_caller_can_stop_the_check() {
     assert!(report.steps() < 20_000, "polled too seldom: {} steps", report.steps());
 }
 
+/// How often one step of [`SlowCounter`] asks whether it should stop.
 const POLLS_PER_STEP: u32 = 1_000_000;
 
 /// A counter whose steps are so long that it polls `stop` by itself.
@@ -108,17 +112,10 @@ fn illegal_counts_more_than_unknown() {
     use porcupine::models::append_kv::{AppendKv, Input, Output};
 
     // The appends to "a" repeat their values, so they need a search of more than 20 steps.
-    let mut history: Vec<_> = (0..9)
-        .map(|client| {
-            Operation::new(
-                client,
-                0,
-                Input::append("a", ["x", "xy"][client as usize % 2]),
-                9,
-                Output::Done,
-            )
-        })
-        .collect();
+    let mut history = Vec::new();
+    for (client, value) in (0..9).zip(["x", "xy"].into_iter().cycle()) {
+        history.push(Operation::new(client, 0, Input::append("a", value), 9, Output::Done));
+    }
     history.push(Operation::new(20, 20, Input::get("a"), 30, Output::value("y")));
     let budget = Budget { steps: Some(20), ..Budget::default() };
     let verdict = |history: &[_]| {

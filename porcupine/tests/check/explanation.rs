@@ -6,12 +6,13 @@
 use porcupine::models::register::{self, Register};
 use porcupine::models::versioned_kv::{Input, Output, VersionedKv};
 use porcupine::{
-    Operation, Options, Verdict, check_operations, explain, explain_within, is_smallest,
+    Explanation, Operation, Options, Verdict, check_operations, explain, explain_within,
+    is_smallest,
 };
 use rand::RngExt;
 
 use crate::objects::register_answer;
-use crate::random::{Generator, rng};
+use crate::random::{Generator, History, rng};
 
 /// A get returns an overwritten value. The explanation contains the get, and the put (or a get of
 /// its value) that had overwritten it.
@@ -39,38 +40,72 @@ fn a_stale_get_is_explained_by_what_it_should_have_seen() {
     assert!(explanation.text.contains(dead_end), "{}", explanation.text);
 }
 
-/// The same stale get, on the second of two keys and after 600 operations that are in order.
-#[test]
-fn all_checks_of_an_explanation_share_one_budget() {
+// The indexes of the two operations that contradict each other in the long history.
+const LAST_PUT: usize = 599;
+const STALE_GET: usize = LAST_PUT + 1;
+
+/// Far more steps than the explanation of the long history needs.
+const AMPLE_STEPS: u64 = 100_000_000;
+/// Too few steps to check even its first key.
+const TOO_FEW_STEPS: u64 = 100;
+
+/// Puts that alternate between two keys, each with its index as the value, and then a stale get.
+fn long_history() -> Vec<Operation<Input, Output>> {
     let mut history = Vec::new();
-    for (nth, key) in (0..600).zip(["j", "k"].into_iter().cycle()) {
-        let put = Input::put(key, &nth.to_string(), nth / 2);
-        history.push(Operation::new(1, 10 * nth, put, 10 * nth + 5, Output::Done));
+    for (index, key) in (0..=LAST_PUT as u64).zip(["j", "k"].into_iter().cycle()) {
+        let put = Input::put(key, &index.to_string(), index / 2);
+        history.push(Operation::new(1, 10 * index, put, 10 * index + 5, Output::Done));
     }
 
-    // Put 599 has replaced the value of put 597, which had given "k" the version 299.
-    history.push(Operation::new(1, 7000, Input::get("k"), 7005, Output::value("597", 299)));
-    let explain_with_steps = |mut steps: u64| {
-        let explanation = explain_within(&VersionedKv, &history, &Options::default(), &mut steps);
-        (explanation.unwrap(), steps)
-    };
+    // The get sees the previous put to "k", which the last one has replaced.
+    let old_put = LAST_PUT as u64 - 2;
+    let stale = Output::value(&old_put.to_string(), old_put / 2 + 1);
+    history.push(Operation::new(1, 7000, Input::get("k"), 7005, stale));
+    history
+}
 
-    const AMPLE_STEPS: u64 = 100_000_000;
-    let (ample, steps_left) = explain_with_steps(AMPLE_STEPS);
-    assert_eq!(ample, explain(&VersionedKv, &history, &Options::default()).unwrap());
-    assert_eq!(ample.unwrap().operations, [599, 600]);
-    assert_eq!(explain_with_steps(100), (None, 0), "not even enough for the first key");
+/// The result of explaining the long history within a budget.
+struct Attempt {
+    explanation: Option<Explanation>,
+    steps_used: u64,
+}
 
-    // Between these two lie budgets that find the contradiction, but not its minimal set.
-    let budgets = std::iter::successors(Some(100_u64), |steps| Some(steps + steps / 4));
-    let scarce = budgets.take_while(|steps| *steps < AMPLE_STEPS - steps_left);
-    let partial: Vec<_> =
-        scarce.map(explain_with_steps).filter_map(|(explanation, _)| explanation).collect();
+fn explain_long_history(budget: u64) -> Attempt {
+    let mut steps_left = budget;
+    let result =
+        explain_within(&VersionedKv, &long_history(), &Options::default(), &mut steps_left);
+    Attempt { explanation: result.unwrap(), steps_used: budget - steps_left }
+}
+
+#[test]
+fn an_ample_budget_does_not_change_the_explanation() {
+    let explanation = explain_long_history(AMPLE_STEPS).explanation;
+    assert_eq!(explanation, explain(&VersionedKv, &long_history(), &Options::default()).unwrap());
+    assert_eq!(explanation.unwrap().operations, [LAST_PUT, STALE_GET]);
+}
+
+#[test]
+fn a_tiny_budget_is_used_up_without_an_explanation() {
+    let attempt = explain_long_history(TOO_FEW_STEPS);
+    assert_eq!(attempt.explanation, None);
+    assert_eq!(attempt.steps_used, TOO_FEW_STEPS);
+}
+
+/// Some budgets are enough to find the contradiction, but not to reduce it to a minimal set.
+#[test]
+fn all_checks_of_an_explanation_share_one_budget() {
+    let steps_needed = explain_long_history(AMPLE_STEPS).steps_used;
+    let growing_budgets =
+        std::iter::successors(Some(TOO_FEW_STEPS), |steps| Some(steps + steps / 4));
+    let partial: Vec<Explanation> = growing_budgets
+        .take_while(|budget| *budget < steps_needed)
+        .filter_map(|budget| explain_long_history(budget).explanation)
+        .collect();
+
     assert!(partial.iter().any(|explanation| !explanation.smallest), "{partial:?}");
-    assert!(
-        partial.iter().all(|explanation| explanation.operations.last() == Some(&600)),
-        "{partial:?}"
-    );
+    for explanation in &partial {
+        assert_eq!(explanation.operations.last(), Some(&STALE_GET), "{explanation:?}");
+    }
 }
 
 /// A failed lab test takes its headline from the check, and its details from the explanation. So if
@@ -93,6 +128,22 @@ fn a_linearizable_history_has_no_explanation() {
     assert_eq!(explain(&VersionedKv, &history, &Options::default()).unwrap(), None);
 }
 
+/// Operations on a register with three values. A few answers are random, and so probably wrong.
+fn random_register_history(model: &Register<i32>, seed: u64) -> History<Register<i32>> {
+    Generator {
+        model,
+        max_operations: 14,
+        input: &mut |rng| match rng.random_range(0..3) {
+            0 => register::Input::Write(rng.random_range(0..3)),
+            1 => register::Input::Cas(rng.random_range(0..3), rng.random_range(0..3)),
+            _ => register::Input::Read,
+        },
+        answer: &mut |state, input, _| register_answer(state, input),
+        corrupt_answer: &mut |_, rng| register::Output::Value(Some(rng.random_range(0..3))),
+    }
+    .generate(&mut rng(seed))
+}
+
 /// On random histories, the explaining set is a contradiction, and without any one of its answers
 /// it is not.
 #[test]
@@ -100,20 +151,7 @@ fn explanations_are_smallest() {
     let model = Register::new();
     let mut illegal = 0;
     for seed in 0..3000 {
-        let mut rng = rng(seed);
-        let history = Generator {
-            model: &model,
-            max_operations: 14,
-            input: &mut |rng| match rng.random_range(0..3) {
-                0 => register::Input::Write(rng.random_range(0..3)),
-                1 => register::Input::Cas(rng.random_range(0..3), rng.random_range(0..3)),
-                _ => register::Input::Read,
-            },
-            answer: &mut |state, input, _| register_answer(state, input),
-            corrupt_answer: &mut |_, rng| register::Output::Value(Some(rng.random_range(0..3))),
-        }
-        .generate(&mut rng);
-
+        let history = random_register_history(&model, seed);
         let options = Options::default();
         let verdict = check_operations(&model, &history, &options).unwrap().verdict();
         let explanation = explain(&model, &history, &options).unwrap();

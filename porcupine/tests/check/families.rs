@@ -5,6 +5,9 @@
 //! in the second half of the history, or returns `None` if there is no suitable one.
 //!
 //! The benchmark `answers` measures the time for the same histories.
+//!
+//! An *entry* is the index of an operation in its history. It also serves as a value that no other
+//! operation writes.
 
 use std::cell::Cell;
 use std::cmp::Reverse;
@@ -36,6 +39,9 @@ pub(crate) struct Shape {
     pub(crate) seed: u64,
 }
 
+// ---- the simulation ----
+
+/// The three instants of an operation. At `Effect`, the object executes it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
     Call,
@@ -98,9 +104,7 @@ pub(crate) fn simulate<I, O>(
                 history.push(Operation::pending(client_numbers[client] as i64, time, request));
                 answers.push(None);
 
-                // Durations range from 0.3 to 1.7 times the latency, and short ones are more
-                // common.
-                let duration = (LATENCY as f64 * (0.3 + 1.4 * rng.random::<f64>().powi(2))) as u64;
+                let duration = random_duration(&mut rng);
                 let effect_time = time + rng.random_range(1..duration);
                 let crashes = rng.random_bool(shape.crashed);
                 if !crashes || rng.random_bool(0.5) {
@@ -123,6 +127,13 @@ pub(crate) fn simulate<I, O>(
     }
     history
 }
+
+/// Durations range from 0.3 to 1.7 times the latency, and short ones are more common.
+fn random_duration(rng: &mut Rng) -> u64 {
+    (LATENCY as f64 * (0.3 + 1.4 * rng.random::<f64>().powi(2))) as u64
+}
+
+// ---- falsifying answers ----
 
 /// If the shape asks for a violation, replaces the first answer in the second half of the history
 /// for which `falsify` returns another.
@@ -161,6 +172,8 @@ fn returned_before<I, O>(
 ) -> impl Iterator<Item = &Operation<I, O>> {
     history.iter().filter(move |other| precedes(other, &history[entry]))
 }
+
+// ---- queues ----
 
 /// A queue whose values all differ. In the violation, two values leave in the wrong order.
 pub(crate) fn queue(shape: &Shape) -> Option<History<queue::Input, queue::Output>> {
@@ -205,6 +218,8 @@ fn swap_dequeues(mut history: QueueHistory) -> Option<QueueHistory> {
     None
 }
 
+// ---- sets ----
+
 /// The operations of clients on a set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sets {
@@ -216,6 +231,30 @@ pub(crate) enum Sets {
     Changing,
 }
 
+impl Sets {
+    /// Draws an update or a query, with equal probability.
+    fn random_request(self, rng: &mut Rng, entry: i64) -> set::Input {
+        use set::Input;
+        let tenth = rng.random_range(0..10);
+        if self == Sets::Values {
+            let value = rng.random_range(0..20);
+            return match tenth {
+                0..3 => Input::Add(value),
+                3..5 => Input::Remove(value),
+                _ => Input::Contains(value),
+            };
+        }
+
+        let earlier_values = 0..entry.max(1);
+        match tenth {
+            0..2 if self == Sets::Changing => Input::Remove(rng.random_range(earlier_values)),
+            0..5 => Input::Add(entry),
+            _ if rng.random_bool(0.2) => Input::Members,
+            _ => Input::Contains(rng.random_range(earlier_values)),
+        }
+    }
+}
+
 /// A set. In the violation, a `contains` or a read of all members is wrong about one value.
 pub(crate) fn set(shape: &Shape, sets: Sets) -> Option<History<set::Input, set::Output>> {
     use set::{Input, Output};
@@ -223,17 +262,7 @@ pub(crate) fn set(shape: &Shape, sets: Sets) -> Option<History<set::Input, set::
     let mut state = BTreeSet::new();
     let history = simulate(
         shape,
-        |rng, entry| match rng.random_range(0..10) {
-            0..2 if sets == Sets::Changing => {
-                Input::Remove(rng.random_range(0..entry.max(1) as i64))
-            }
-            0..5 if reads_all => Input::Add(entry as i64),
-            0..3 => Input::Add(rng.random_range(0..20)),
-            3..5 => Input::Remove(rng.random_range(0..20)),
-            _ if reads_all && rng.random_bool(0.2) => Input::Members,
-            _ if reads_all => Input::Contains(rng.random_range(0..entry.max(1) as i64)),
-            _ => Input::Contains(rng.random_range(0..20)),
-        },
+        |rng, entry| sets.random_request(rng, entry as i64),
         |input| match input {
             Input::Add(value) => Output::Changed(state.insert(*value)),
             Input::Remove(value) => Output::Changed(state.remove(value)),
@@ -279,6 +308,8 @@ fn negate_contains(
     is_undisturbed.then_some(Output::Is(!is_member))
 }
 
+// ---- registers ----
+
 /// The values that clients write to a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Writes {
@@ -290,6 +321,22 @@ pub(crate) enum Writes {
     Few,
 }
 
+impl Writes {
+    /// Draws a read or an update, with equal probability. A chained compare-and-set expects the
+    /// `current` value, so it succeeds unless another update overtakes it.
+    fn random_request(self, rng: &mut Rng, entry: i64, current: Option<i64>) -> register::Input {
+        use register::Input;
+        const NEVER_WRITTEN: i64 = -1;
+        match (self, rng.random_range(0..10)) {
+            (_, 0..5) => Input::Read,
+            (Writes::Few, 5..8) => Input::Write(rng.random_range(0..5)),
+            (Writes::Few, _) => Input::Cas(rng.random_range(0..5), rng.random_range(0..5)),
+            (Writes::Chained, 5..8) => Input::Cas(current.unwrap_or(NEVER_WRITTEN), entry),
+            (Writes::Chained | Writes::Distinct, _) => Input::Write(entry),
+        }
+    }
+}
+
 /// A register. In the violation, a read returns a value that was overwritten long before.
 pub(crate) fn register(
     shape: &Shape,
@@ -299,17 +346,7 @@ pub(crate) fn register(
     let state: Cell<Option<i64>> = Cell::new(None);
     let history = simulate(
         shape,
-        |rng, entry| match rng.random_range(0..10) {
-            0..5 => Input::Read,
-            5..8 if writes == Writes::Few => Input::Write(rng.random_range(0..5)),
-            _ if writes == Writes::Few => {
-                Input::Cas(rng.random_range(0..5), rng.random_range(0..5))
-            }
-            5..8 if writes == Writes::Chained => {
-                Input::Cas(state.get().unwrap_or(-1), entry as i64)
-            }
-            _ => Input::Write(entry as i64),
-        },
+        |rng, entry| writes.random_request(rng, entry as i64, state.get()),
         |input| match *input {
             Input::Read => Output::Value(state.get()),
             Input::Write(value) => {
@@ -323,17 +360,26 @@ pub(crate) fn register(
             Input::Cas(..) => Output::Differs,
         },
     );
-
-    violate(shape, history, |history, entry| {
-        if history[entry].input != Input::Read {
-            return None;
-        }
-        let mut old =
-            returned_before(history, entry).filter(|operation| operation.input == Input::Read);
-        let old = old.nth(history.len() / 16)?.output().cloned()?;
-        (history[entry].output() != Some(&old)).then_some(old)
-    })
+    violate(shape, history, repeat_old_read)
 }
+
+/// Falsifies a read: it gets the answer of a much earlier one.
+fn repeat_old_read(
+    history: &History<register::Input, register::Output>,
+    entry: usize,
+) -> Option<register::Output> {
+    use register::Input::Read;
+    if history[entry].input != Read {
+        return None;
+    }
+
+    // Half of the operations are reads, so this one lies about an eighth into the history.
+    let mut earlier_reads = returned_before(history, entry).filter(|other| other.input == Read);
+    let old_answer = earlier_reads.nth(history.len() / 16)?.output()?;
+    (history[entry].output() != Some(old_answer)).then(|| old_answer.clone())
+}
+
+// ---- appends ----
 
 /// One key with appends. In the violation, a get lacks the last append that an earlier get saw.
 ///
@@ -347,10 +393,10 @@ pub(crate) fn append(
     let history = simulate(
         shape,
         |rng, entry| {
-            let writes = if has_many_gets { 10 } else { 19 };
+            let writes_in_twenty = if has_many_gets { 10 } else { 19 };
             match rng.random_range(0..20) {
                 0 if has_many_gets => Input::put("k", &format!("{entry};")),
-                kind if kind < writes => Input::append("k", &format!("{entry};")),
+                draw if draw < writes_in_twenty => Input::append("k", &format!("{entry};")),
                 _ => Input::get("k"),
             }
         },
@@ -366,19 +412,23 @@ pub(crate) fn append(
             }
         },
     );
+    violate(shape, history, omit_last_append)
+}
 
-    violate(shape, history, |history, entry| {
-        let is_get = matches!(history[entry].input, Input::Get { .. });
-        if !is_get {
-            return None;
-        }
-        let seen =
-            returned_before(history, entry).filter_map(|operation| match operation.output() {
-                Some(Output::Value(value)) if value.matches(';').count() > 1 => Some(value),
-                _ => None,
-            });
-        let seen = seen.last()?;
-        let last_append_start = seen[..seen.len() - 1].rfind(';')? + 1;
-        Some(Output::value(&seen[..last_append_start]))
-    })
+/// Falsifies a get: where an earlier get saw "3;5;8;", this one sees only "3;5;".
+fn omit_last_append(
+    history: &History<append_kv::Input, append_kv::Output>,
+    entry: usize,
+) -> Option<append_kv::Output> {
+    use append_kv::{Input, Output};
+    let Input::Get { .. } = history[entry].input else { return None };
+
+    let values_with_several_parts =
+        returned_before(history, entry).filter_map(|other| match other.output() {
+            Some(Output::Value(value)) if value.matches(';').count() > 1 => Some(value),
+            _ => None,
+        });
+    let seen = values_with_several_parts.last()?;
+    let last_append_start = seen[..seen.len() - 1].rfind(';')? + 1;
+    Some(Output::value(&seen[..last_append_start]))
 }

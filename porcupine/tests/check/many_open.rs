@@ -2,6 +2,10 @@
 //!
 //! The search keeps its open operations in bit sets, and switches to wider ones beyond 64, 256 and
 //! 1,024 of them. Beyond 4,096, it gives up.
+//!
+//! An operation is *open* from its call to its return, so one that never returns stays open. Some
+//! models have a *decision procedure*, which gives the verdict without a search if all written
+//! values differ.
 
 use porcupine::models::register::{self, Register};
 use porcupine::models::versioned_kv::{Input, Output, VersionedKv};
@@ -86,20 +90,15 @@ fn too_many_open_operations_are_unknown() {
 /// A put that never returned is discarded once its version has passed. If it stayed open, this
 /// history would exceed the limit several times over.
 #[test]
-fn spent_calls_leave_the_window() {
+fn pending_puts_of_past_versions_do_not_stay_open() {
     const VERSIONS: u64 = 20_000;
     let mut history = Vec::new();
     for version in 0..VERSIONS {
         let call = version * 10;
-        let loser = version as i64 + 1;
-        history.push(Operation::pending(loser, call, Input::put("k", "lost", version)));
-        history.push(Operation::new(
-            0,
-            call,
-            Input::put("k", "x", version),
-            call + 5,
-            Output::Done,
-        ));
+        let losing_client = version as i64 + 1;
+        history.push(Operation::pending(losing_client, call, Input::put("k", "lost", version)));
+        let winning_put = Input::put("k", "x", version);
+        history.push(Operation::new(0, call, winning_put, call + 5, Output::Done));
     }
     assert_eq!(check_store(&history).verdict(), Verdict::Ok);
 

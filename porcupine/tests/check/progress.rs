@@ -10,21 +10,16 @@ use porcupine::{Budget, Operation, Options, Progress, Verdict, check_operations}
 
 /// Two overlapping writes in each round. The values repeat, so that the check has to search.
 fn history(rounds: u64) -> Vec<Operation<Input, Output>> {
-    (0..rounds)
-        .flat_map(|round| {
-            let start = 10 * round;
-            [
-                Operation::new(1, start, Input::Write(round as i64 % 3), start + 5, Output::Done),
-                Operation::new(
-                    2,
-                    start + 1,
-                    Input::Write(round as i64 % 2),
-                    start + 6,
-                    Output::Done,
-                ),
-            ]
-        })
-        .collect()
+    let write = |client, call, value| {
+        Operation::new(client, call, Input::Write(value), call + 5, Output::Done)
+    };
+    let mut history = Vec::new();
+    for round in 0..rounds {
+        let start = 10 * round;
+        history.push(write(1, start, round as i64 % 3));
+        history.push(write(2, start + 1, round as i64 % 2));
+    }
+    history
 }
 
 /// Asserts that there is an estimate from 1 % on, and that it assumes a constant speed.
@@ -51,6 +46,7 @@ fn progress_grows_steadily_from_nothing_to_all() {
         let samples = Mutex::new(Vec::new());
         let stop = || {
             samples.lock().unwrap().push(progress.fraction());
+            // Other threads could advance the progress between the two readings of this assertion.
             if threads == 1 {
                 assert_extrapolates(&progress);
             }
@@ -66,6 +62,7 @@ fn progress_grows_steadily_from_nothing_to_all() {
         assert_eq!(report.verdict(), Verdict::Ok);
         assert_eq!(progress.fraction(), 1.0);
 
+        // The progress never fell, and did not jump from the start to the end.
         let samples = samples.into_inner().unwrap();
         assert!(samples.is_sorted());
         for milestone in [0.25, 0.5, 0.75] {

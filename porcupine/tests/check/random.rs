@@ -47,8 +47,12 @@ impl<M: Model> Generator<'_, M> {
     pub(crate) fn generate(self, rng: &mut Rng) -> History<M> {
         let model = self.model;
         let schedule = draw_schedule(rng, self.max_operations);
+
+        // The share of corrupt answers differs between histories, from none to three eighths.
         let corrupt_eighths = rng.random_range(0..4u32);
 
+        // Execute the operations in the order of their effects. Each partition, such as a key, has
+        // a state of its own.
         let mut states: BTreeMap<String, M::State> = BTreeMap::new();
         let mut history = Vec::new();
         for Timing { client, call, returned, is_pending, .. } in schedule {
@@ -78,9 +82,7 @@ impl<M: Model> Generator<'_, M> {
         }
 
         // Shuffle the entries, because their order need not be the order in time.
-        for index in (1..history.len()).rev() {
-            history.swap(index, rng.random_range(0..=index));
-        }
+        shuffle(&mut history, rng);
         history
     }
 }
@@ -113,10 +115,12 @@ pub(crate) fn with_stale_answers<M: Model>(
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Timing {
     effect: u64,
+    /// A random number that orders effects at the same instant.
     tie_breaker: u32,
     client: i64,
     call: u64,
     returned: u64,
+    /// Whether the call never returns, in which case `returned` only bounds its effect.
     is_pending: bool,
 }
 
@@ -148,4 +152,11 @@ fn draw_schedule(rng: &mut Rng, max_operations: usize) -> Vec<Timing> {
     }
     schedule.sort();
     schedule
+}
+
+/// The Fisher-Yates shuffle.
+fn shuffle<T>(items: &mut [T], rng: &mut Rng) {
+    for index in (1..items.len()).rev() {
+        items.swap(index, rng.random_range(0..=index));
+    }
 }

@@ -1,5 +1,7 @@
 //! Compares the checks of weaker conditions with brute force, and gives examples that distinguish
 //! the conditions.
+//!
+//! An *entry* is an index into a history, and a *session* consists of the operations of one client.
 
 use porcupine::models::register::{Input, Output, Register};
 use porcupine::models::versioned_kv::{self, VersionedKv};
@@ -19,9 +21,13 @@ use crate::random::{Generator, History, Rng, cases, rng};
 /// The conditions, strongest first.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Condition {
+    /// One order of all operations explains the answers, and respects real time.
     Linearizable,
+    /// There is such an order, but it need only respect each client's own order.
     Sequential,
+    /// Each read is explained by its client's earlier writes, with any other writes in between.
     ReadYourWrites,
+    /// The reads of each client can happen in their order, with any writes in between.
     MonotonicReads,
 }
 
@@ -45,6 +51,8 @@ impl Condition {
         }
     }
 }
+
+// ---- the reference ----
 
 /// Whether the `required` entries of the history can happen in this order, with any of the
 /// `optional` ones in between, each at most once and with any answer.
@@ -87,7 +95,8 @@ fn session_guarantees<M: Model>(model: &M, history: &History<M>) -> SessionGuara
             let mut reads = Vec::new();
             for entry in session {
                 if is_read(entry) {
-                    guarantees.read_your_writes &= is_explained(&[&writes[..], &[entry]].concat());
+                    let writes_then_read = [&writes[..], &[entry]].concat();
+                    guarantees.read_your_writes &= is_explained(&writes_then_read);
                     reads.push(entry);
                 } else {
                     writes.push(entry);
@@ -97,6 +106,13 @@ fn session_guarantees<M: Model>(model: &M, history: &History<M>) -> SessionGuara
         }
     }
     guarantees
+}
+
+// ---- random histories ----
+
+/// Each history is checked for four conditions, so there are fewer than in other tests.
+fn history_count() -> u64 {
+    cases() / 4
 }
 
 /// Whether a client makes a call at the instant of its previous return.
@@ -111,8 +127,8 @@ fn compare_with_brute_force<M: Model<Input: Clone, Output: Clone>>(
     model: &M,
     mut generate: impl FnMut(&mut Rng) -> History<M>,
 ) {
-    let mut violations = [0; CONDITIONS.len()];
-    for seed in 0..cases() / 4 {
+    let mut violations = Vec::new();
+    for seed in 0..history_count() {
         let history = generate(&mut rng(seed));
         let is_sequential = is_sequentially_consistent(model, &history);
         let SessionGuarantees { read_your_writes, monotonic_reads } =
@@ -129,7 +145,9 @@ fn compare_with_brute_force<M: Model<Input: Clone, Output: Clone>>(
                 expected_verdict(holds),
                 "seed {seed}, {condition:?}: {history:#?}"
             );
-            violations[condition as usize] += u64::from(!holds);
+            if !holds {
+                violations.push(condition);
+            }
         }
 
         if Linearizable.check(model, &history) == Verdict::Ok {
@@ -142,17 +160,24 @@ fn compare_with_brute_force<M: Model<Input: Clone, Output: Clone>>(
                 "seed {seed}: {history:#?}"
             );
         } else {
-            violations[Linearizable as usize] += 1;
+            violations.push(Linearizable);
         }
     }
+    assert_sample_is_varied(&violations);
+}
 
-    // Each condition is violated in more than 1 % of the histories. In a large enough sample, the
-    // weaker ones are violated less often.
-    assert!(violations.iter().all(|count| *count > cases() / 400), "{violations:?}");
+/// Asserts that each condition was violated in more than 1 % of the histories, and, in a large
+/// enough sample, that the weaker ones were violated less often.
+fn assert_sample_is_varied(violations: &[Condition]) {
+    let counts = CONDITIONS.map(|condition| {
+        violations.iter().filter(|violated| **violated == condition).count() as u64
+    });
+    assert!(counts.iter().all(|count| *count > history_count() / 100), "{counts:?}");
+
     if cases() >= 1_000 {
-        let [linearizable, sequential, read_your_writes, monotonic_reads] = violations;
-        assert!(linearizable > sequential, "{violations:?}");
-        assert!(sequential > read_your_writes.max(monotonic_reads), "{violations:?}");
+        let [linearizable, sequential, read_your_writes, monotonic_reads] = counts;
+        assert!(linearizable > sequential, "{counts:?}");
+        assert!(sequential > read_your_writes.max(monotonic_reads), "{counts:?}");
     }
 }
 
@@ -208,6 +233,8 @@ fn stores_agree() {
         .generate(rng)
     });
 }
+
+// ---- examples, in which each operation takes five units of time ----
 
 fn write(client: i64, call: u64, value: i64) -> Operation<Input, Output> {
     Operation::new(client, call, Input::Write(value), call + 5, Output::Done)

@@ -1,7 +1,12 @@
-//! The weaker guarantees for operations that both read and write, compared with brute force.
+//! The session guarantees for operations that both read and write, such as a dequeue, compared with
+//! brute force.
 //!
-//! If such an operation cannot be explained, either half may be at fault. So the reference decides
-//! each guarantee in a strict and a lenient [`Reading`]. Where they differ, the verdict is unknown.
+//! *Read your writes* holds if each read can follow its client's earlier writes, and *monotonic
+//! reads* if each client's reads can happen in their order. Any other writes may come in between.
+//!
+//! If an operation that reads and writes cannot be explained, either half may be at fault. So the
+//! reference decides each guarantee in a strict and a lenient [`Interpretation`]. Where they
+//! differ, the verdict is unknown.
 //!
 //! The reference uses no search hints, and each test tells it which operations return data.
 
@@ -23,7 +28,7 @@ use crate::random::{History, Rng, cases, rng, with_stale_answers};
 
 /// How a guarantee treats an operation that both reads and writes.
 #[derive(Clone, Copy, PartialEq)]
-enum Reading {
+enum Interpretation {
     /// The operation is taken whole.
     Strict,
     /// Only the effects of earlier writes and the answers of reads count.
@@ -35,7 +40,9 @@ enum Reading {
 struct Required {
     /// Its index in the history.
     entry: usize,
+    /// Whether it must get its recorded answer.
     answer_counts: bool,
+    /// Whether it must take effect at this point of the order.
     effect_counts: bool,
 }
 
@@ -50,6 +57,7 @@ fn can_happen<M: Model>(
 ) -> bool {
     let Some((first, later)) = required.split_first() else { return true };
 
+    // Either the first required operation comes next,
     let operation = &history[first.entry];
     let output = if first.answer_counts { operation.output() } else { None };
     if let Some(next_state) = state_after(model, state, &operation.input, output) {
@@ -63,6 +71,7 @@ fn can_happen<M: Model>(
         }
     }
 
+    // or an optional one that changes the state.
     optional.iter().any(|&entry| match state_after(model, state, &history[entry].input, None) {
         Some(next_state) if next_state != *state => {
             can_happen(model, history, required, &without(optional, entry), &next_state)
@@ -76,9 +85,9 @@ fn guarantees<M: Model>(
     model: &M,
     history: &History<M>,
     returns_data: fn(&M::Input) -> bool,
-    reading: Reading,
+    interpretation: Interpretation,
 ) -> SessionGuarantees {
-    let is_strict = reading == Reading::Strict;
+    let is_strict = interpretation == Interpretation::Strict;
     let mut all_writes: Vec<usize> = (0..history.len()).collect();
     all_writes.retain(|&entry| !model.read_only(&history[entry].input, history[entry].output()));
     let is_explained = |required: &[Required]| {
@@ -89,18 +98,19 @@ fn guarantees<M: Model>(
 
     let mut guarantees = SessionGuarantees { read_your_writes: true, monotonic_reads: true };
     for session in entries_by_client(history) {
-        let mut writes = Vec::new();
+        let mut own_writes = Vec::new();
         let mut own_reads = Vec::new();
         for entry in session.into_iter().filter(|entry| history[*entry].returned.is_some()) {
             let is_write = all_writes.contains(&entry);
             if returns_data(&history[entry].input) {
                 let read =
                     Required { entry, answer_counts: true, effect_counts: is_strict || !is_write };
-                guarantees.read_your_writes &= is_explained(&[&writes[..], &[read]].concat());
+                let writes_then_read = [&own_writes[..], &[read]].concat();
+                guarantees.read_your_writes &= is_explained(&writes_then_read);
                 own_reads.push(read);
             }
             if is_write {
-                writes.push(Required { entry, answer_counts: is_strict, effect_counts: true });
+                own_writes.push(Required { entry, answer_counts: is_strict, effect_counts: true });
             }
         }
         guarantees.monotonic_reads &= is_explained(&own_reads);
@@ -129,8 +139,8 @@ impl Verdicts {
         history: &History<M>,
         returns_data: fn(&M::Input) -> bool,
     ) -> Self {
-        let strict = guarantees(model, history, returns_data, Reading::Strict);
-        let lenient = guarantees(model, history, returns_data, Reading::Lenient);
+        let strict = guarantees(model, history, returns_data, Interpretation::Strict);
+        let lenient = guarantees(model, history, returns_data, Interpretation::Lenient);
         let verdict = |holds_strictly, holds_leniently| match (holds_strictly, holds_leniently) {
             (true, _) => Verdict::Ok,
             (false, true) => Verdict::Unknown,
@@ -199,40 +209,35 @@ fn transactions_on_registers_agree() {
 fn counters_agree() {
     use counter::Input;
     let model = Counter::new();
-    compare_with_brute_force(
-        &Direct(model),
-        |input| !matches!(input, Input::Add(_)),
-        |rng| {
-            let mut input = |rng: &mut Rng| {
-                let amount = rng.random_range(1..4);
-                [Input::Add(amount), Input::AddAndGet(amount), Input::Read][rng.random_range(0..3)]
-            };
-            with_stale_answers(&model, rng, &mut input, counter_answer)
-        },
-    );
+    let returns_data = |input: &Input| !matches!(input, Input::Add(_));
+    compare_with_brute_force(&Direct(model), returns_data, |rng| {
+        let mut input = |rng: &mut Rng| {
+            let amount = rng.random_range(1..4);
+            [Input::Add(amount), Input::AddAndGet(amount), Input::Read][rng.random_range(0..3)]
+        };
+        with_stale_answers(&model, rng, &mut input, counter_answer)
+    });
 }
 
 #[test]
 fn queues_agree() {
     use queue::Input;
     let model = Queue::<i64>::new();
-    compare_with_brute_force(
-        &model,
-        |input| *input == Input::Dequeue,
-        |rng| {
-            let mut last_value = 0;
-            let mut input = |rng: &mut Rng| {
-                last_value += 1;
-                if rng.random_bool(0.5) { Input::Enqueue(last_value) } else { Input::Dequeue }
-            };
-            with_stale_answers(&model, rng, &mut input, queue_answer)
-        },
-    );
+    let returns_data = |input: &Input| *input == Input::Dequeue;
+    compare_with_brute_force(&model, returns_data, |rng| {
+        let mut last_value = 0;
+        let mut input = |rng: &mut Rng| {
+            last_value += 1;
+            if rng.random_bool(0.5) { Input::Enqueue(last_value) } else { Input::Dequeue }
+        };
+        with_stale_answers(&model, rng, &mut input, queue_answer)
+    });
 }
 
 #[test]
 fn a_read_inside_a_transaction_is_a_read() {
     let model = Direct(ListAppend::new());
+    // This transaction reads list 0, and also appends a value of its own to list 1.
     let read = |client, call, list| {
         Operation::new(client, call, vec![Read(0), Append(1, call as i64)], call + 5, vec![list])
     };

@@ -1,10 +1,15 @@
 //! A check ends when its budget of time, steps or memory is used up, and wastes none of it.
 //!
 //! [`porcupine()`] runs the command, and the methods that follow it are assertions.
+//!
+//! [`lost_add`] builds a history that adds the numbers below a count to a set, and then reads all
+//! of them except 6.
+
+use std::process::{Command, Stdio};
 
 use serde_json::json;
 
-use crate::support::{Exit, VALID_HISTORY, porcupine, write_file};
+use crate::support::{Exit, PROGRAM, VALID_HISTORY, lost_add, porcupine, write_file};
 
 #[test]
 fn an_exhausted_budget_gives_no_verdict() {
@@ -15,10 +20,8 @@ fn an_exhausted_budget_gives_no_verdict() {
 
 /// Concurrent appends of one letter, each with a different length, and a get that shows the same
 /// number of this letter and then another one. No prefix of the result excludes an order, so all
-/// sets of appends must be tried. The budget for time, steps or memory ends the check, and the
-/// output says so.
-#[test]
-fn an_exponential_search_ends_with_its_budget() {
+/// sets of appends must be tried.
+fn exponential_history() -> String {
     let mut history = String::new();
     let mut all_appended = String::new();
     // There are 2^24 sets of these appends, far more than any of the budgets allows.
@@ -36,8 +39,12 @@ fn an_exponential_search_ends_with_its_budget() {
         "call": 2000, "return": 3000,
     });
     history += &format!("{get}\n");
+    history
+}
 
-    let path = write_file("appends.jsonl", &history);
+#[test]
+fn an_exponential_search_ends_with_its_budget() {
+    let path = write_file("appends.jsonl", &exponential_history());
     for (budget, why) in [
         (["--timeout", "200ms"], "the time is up"),
         (["--steps", "100000"], "the step budget is used up"),
@@ -49,25 +56,16 @@ fn an_exponential_search_ends_with_its_budget() {
     }
 }
 
-/// Explaining a violation costs little more than finding it.
-#[test]
+/// Puts and gets alternate, and each put writes its own index. Each get sees the put before it,
+/// except that the one at index `stale_get` sees the one at `old_put`.
 #[cfg(unix)]
-fn a_violation_in_a_long_history_takes_little_cpu_time() {
-    use std::process::Command;
-
-    use crate::support::{PROGRAM, Run};
-
-    // The operation at the first index returns the value of the one at the second.
-    const STALE_GET: u64 = 7_001;
-    const OLD_PUT: u64 = 3_000;
-
-    // Puts and gets alternate, and each put writes its own index.
+fn long_history(stale_get: u64, old_put: u64) -> String {
     let mut history = String::new();
     for index in 0..10_000u64 {
         let mut line = if index % 2 == 0 {
             json!({"op": "put", "value": index.to_string(), "version": index / 2})
         } else {
-            let seen = if index == STALE_GET { OLD_PUT } else { index - 1 };
+            let seen = if index == stale_get { old_put } else { index - 1 };
             json!({"op": "get", "out_value": seen.to_string(), "out_version": seen / 2 + 1})
         };
         line["client"] = json!(index % 20);
@@ -77,12 +75,81 @@ fn a_violation_in_a_long_history_takes_little_cpu_time() {
         line["return"] = json!(10 * index + 5);
         history += &format!("{line}\n");
     }
+    history
+}
 
-    let path = write_file("violated.jsonl", &history);
+/// Explaining a violation costs little more than finding it.
+#[test]
+#[cfg(unix)]
+fn a_violation_in_a_long_history_takes_little_cpu_time() {
+    use crate::support::Run;
+
+    const STALE_GET: u64 = 7_001;
+    const OLD_PUT: u64 = 3_000;
+    let path = write_file("violated.jsonl", &long_history(STALE_GET, OLD_PUT));
 
     // The limit is on CPU time, so a busy machine cannot exceed it.
     let limited = r#"ulimit -t 4 && exec "$0" check "$1""#;
     let run = Run::of(Command::new("sh").args(["-c", limited, PROGRAM, &path]));
     run.finds_violation();
     assert!(run.stdout.contains(&format!("(line {})", STALE_GET + 1)), "{}", run.stdout);
+}
+
+// ---- the limits also cover the work before and after the search ----
+
+/// The checks of weaker guarantees, which follow a violation, must finish within the limit too.
+#[test]
+fn the_additions_to_a_verdict_need_little_memory() {
+    let lost = write_file("lost.txt", &lost_add(3_000));
+    porcupine(&["check", "--json", "--memory", "100M", &lost])
+        .prints(r#""read_your_writes":"holds""#);
+    porcupine(&["check", "--memory", "100M", &lost])
+        .finds_violation()
+        .prints("NOT linearizable")
+        .omits("only the verdict is complete");
+}
+
+/// The page goes into a pipe that nobody reads, so writing it blocks. The verdict can therefore
+/// arrive only if it is printed before the page is written.
+#[test]
+#[cfg(unix)]
+fn the_verdict_comes_first() {
+    use std::io::{BufRead, BufReader};
+
+    let mut command = Command::new(PROGRAM);
+    command.args(["check", "--html", "/dev/stderr", &write_file("first.txt", &lost_add(1_000))]);
+    let mut child = command
+        .args(["--timeout", "60s"])
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+
+    let first_line = BufReader::new(child.stdout.take().unwrap()).lines().next();
+    child.kill().unwrap();
+    child.wait().unwrap();
+    assert!(first_line.unwrap().unwrap().contains("NOT linearizable"));
+}
+
+#[test]
+fn the_timeout_holds_while_a_file_is_read() {
+    // Standard input stays open, so only the limit ends the command.
+    let mut command = Command::new(PROGRAM);
+    command.args(["check", "--json", "--timeout", "100ms", "-", "next.jsonl"]);
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let _open_stdin = child.stdin.take();
+    let output = child.wait_with_output().unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(text.matches(r#""verdict":"unknown""#).count(), 2, "{text}");
+    assert_eq!(output.status.code(), Some(Exit::Unknown as i32));
+}
+
+/// The violation in the first file still counts when the second one ends the command.
+#[test]
+fn the_memory_limit_holds_while_a_file_is_read() {
+    let bad = write_file("small.txt", &lost_add(10));
+    let large = write_file("large.txt", &lost_add(200_000));
+    porcupine(&["check", "--memory", "16M", &bad, &large])
+        .finds_violation()
+        .prints("large.txt: unknown: the memory budget is used up");
 }

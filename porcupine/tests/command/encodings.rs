@@ -16,6 +16,10 @@ const AWKWARD_VALUE: &str = r#"{"client":1,"op":"write","value":"é}","call":0,"
 
 // ---- bytes ----
 
+fn long_text() -> String {
+    "a history\n".repeat(10_000)
+}
+
 fn unpacked(bytes: &[u8]) -> std::io::Result<String> {
     let mut text = String::new();
     unpack(bytes)?.read_to_string(&mut text).map(|_| text)
@@ -23,24 +27,38 @@ fn unpacked(bytes: &[u8]) -> std::io::Result<String> {
 
 #[test]
 fn compressed_and_utf16_input_is_unpacked() {
-    let text = "a history\n".repeat(10_000);
+    let text = long_text();
     let gzip = gzipped(&text);
     let zstd = zstd_compressed(&text);
     let padded = [&gzip[..], &[0; 700]].concat();
-    let wide: Vec<u8> =
+    let utf16: Vec<u8> =
         "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_be_bytes).collect();
-    let marked = format!("\u{feff}{text}").into_bytes();
-    for bytes in [text.clone().into_bytes(), gzip.clone(), zstd.clone(), padded, wide, marked] {
+    let utf8_with_bom = format!("\u{feff}{text}").into_bytes();
+    for bytes in [text.clone().into_bytes(), gzip, zstd, padded, utf16, utf8_with_bom] {
         assert!(unpacked(&bytes).unwrap() == text);
     }
+}
 
-    // Compressed in pieces, as if several programs had written to one file. A skippable frame of
-    // zstd has a magic number and a length of four bytes each, and then its content.
+/// This happens if several programs write to one file.
+#[test]
+fn compressed_pieces_are_concatenated() {
+    let text = long_text();
+    let gzip = gzipped(&text);
+    let zstd = zstd_compressed(&text);
+
+    // A skippable frame of zstd has a magic number and a length of four bytes each, and then its
+    // content.
     let skippable = [0x5a, 0x2a, 0x4d, 0x18, 2, 0, 0, 0, 9, 9];
     let pieces = [&skippable[..], &zstd, &skippable, &zstd, &gzip].concat();
     assert!(unpacked(&pieces).unwrap() == text.repeat(3));
+}
 
-    // Cut off, or followed by something else.
+#[test]
+fn compressed_input_that_is_cut_off_or_has_trailing_bytes_is_an_error() {
+    let text = long_text();
+    let gzip = gzipped(&text);
+    let zstd = zstd_compressed(&text);
+
     assert!(unpacked(&zstd[..zstd.len() / 2]).is_err());
     assert!(unpacked(&gzip[..gzip.len() / 2]).is_err());
     assert!(unpacked(&[&gzip[..], b"more"].concat()).is_err());

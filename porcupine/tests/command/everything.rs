@@ -53,6 +53,7 @@ fn read_compressed(bytes: &[u8]) {
     }
 }
 
+/// Takes the bytes through all stages: detecting a format, parsing, and converting for a model.
 fn read_history(bytes: &[u8], format: Format) {
     let _ = Format::detect(bytes);
     match Records::read(bytes, format) {
@@ -83,6 +84,7 @@ fn decode_for_every_model(records: &Records) {
 /// Converts the records to a model's operations, with and without keys. Both ways must agree.
 fn decode<M: Readable>(model: &M, records: &Records) {
     for keys_inside in [false, true, keys_are_inside::<M>(records)] {
+        // Both rules are switched together, which covers each setting with fewer conversions.
         let rules = Rules { failed_cas_differs: keys_inside, keys_inside };
         let plain = history(model, records, &rules);
         let keyed = keyed_history(model, records, &rules);

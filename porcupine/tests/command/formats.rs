@@ -172,8 +172,8 @@ fn keys_inside_values_are_independent() {
     let wrong_answer = edn.replace(":ok :f :read :value [:x 1]", ":ok :f :read :value [:x 2]");
     check(&wrong_answer).finds_violation().prints(":x: no order up to");
 
-    // If the values contain no keys, they are plain pairs, and there is no compare-and-set for such
-    // values here.
+    // Without keys, each pair is one value of a single register. The compare-and-set then expects
+    // the value :y, which nobody has written.
     check_with(edn, &["--keys", "field"]).finds_violation();
 
     let keyless_read = edn.replace(":value [:x nil]", ":value nil");
@@ -261,7 +261,7 @@ fn a_store_with_appends_is_recognised() {
     check(&lines.replace("\"ab\"", "\"ba\"")).finds_violation().prints("NOT linearizable");
 }
 
-/// Objects with keys, and an unknown result.
+/// Each key is a queue of its own. The enqueue on "b" times out, but a dequeue shows its effect.
 #[test]
 fn json_lines_have_keys_and_unknown_outcomes() {
     let lines = r#"{"client":1,"op":"enqueue","key":"a","value":1,"call":1,"return":2}
@@ -290,8 +290,11 @@ fn a_folder_stands_for_its_history_and_results_are_refused() {
     let folder = folder.display().to_string();
     let results = "{:perf {:valid? true}, :workload {:valid? true}, :valid? true}";
     write_file("store/latest/results.edn", results);
+
+    // The history may be left over from an earlier run of this test.
     let _ = std::fs::remove_file(format!("{folder}/history.edn"));
     porcupine(&["check", &folder]).rejects("the folder has none of history.edn");
+
     write_file("store/latest/history.edn", EDN);
     porcupine(&["check", &folder]).passes().prints("linearizable (3 operations");
     porcupine(&["check", &format!("{folder}/results.edn")]).rejects("line 1: these are results");

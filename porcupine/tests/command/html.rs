@@ -6,14 +6,14 @@
 use std::fs;
 use std::path::Path;
 
-use crate::support::{Exit, VALID_HISTORY, porcupine, write_file};
+use crate::support::{Exit, VALID_HISTORY, json_lines, porcupine, write_file};
 
 #[test]
 fn a_page_shows_the_history_and_loads_nothing() {
-    let page = write_file("page.html", "");
-    porcupine(&["show", &write_file("draw.jsonl", VALID_HISTORY), "--html", &page]).passes();
+    let page_path = write_file("page.html", "");
+    porcupine(&["show", &write_file("draw.jsonl", VALID_HISTORY), "--html", &page_path]).passes();
 
-    let page = fs::read_to_string(page).unwrap();
+    let page = fs::read_to_string(page_path).unwrap();
     // The JSON in the page may escape the ">" of the arrow.
     assert!(page.contains("get('k') -\\u003e") || page.contains("get('k') ->"));
     for forbidden in ["http://", "https://", "src=", "<link"] {
@@ -25,14 +25,14 @@ fn a_page_shows_the_history_and_loads_nothing() {
 #[test]
 fn texts_cannot_leave_the_script() {
     // A quote, a backslash, a newline, the end of a script and a Unicode line separator, in JSON.
-    let value = r#""a\"\\\n</script>\u2028""#;
+    let awkward_value = r#""a\"\\\n</script>\u2028""#;
     let long = "ä".repeat(500);
-    let history = VALID_HISTORY.replace("\"x\"", value);
+    let history = VALID_HISTORY.replace("\"x\"", awkward_value);
     let history = write_file("script.jsonl", &history.replace("\"y\"", &format!("{long:?}")));
-    let page = write_file("script.html", "");
-    porcupine(&["show", &history, "--html", &page]).passes();
+    let page_path = write_file("script.html", "");
+    porcupine(&["show", &history, "--html", &page_path]).passes();
 
-    let page = fs::read_to_string(page).unwrap();
+    let page = fs::read_to_string(page_path).unwrap();
     // The line breaks are shown as escapes, which JSON escapes again. "<" becomes \u003c.
     assert!(page.contains(r#"a\"\\\\n\u003c/script>\\u{2028}"#), "{page}");
     assert_eq!(page.matches("</script>").count(), 1);
@@ -48,18 +48,19 @@ fn annotations_are_drawn_beside_the_history() {
         r#"{"tag":"checks","start":12,"text":"one leader","details":"S2","unknown":1}"#,
     );
     let history = write_file("beside.jsonl", VALID_HISTORY);
-    let page = write_file("beside.html", "");
+    let page_path = write_file("beside.html", "");
     let show = |notes: &str| {
         let notes = write_file("notes.jsonl", notes);
-        porcupine(&["show", &history, "--html", &page, "--annotations", &notes])
+        porcupine(&["show", &history, "--html", &page_path, "--annotations", &notes])
     };
     show(notes).passes();
 
     // The page stores each as [tag, start, end, text, details, colour, 1 if it shades all rows].
-    let drawn = fs::read_to_string(&page).unwrap();
-    assert!(drawn.contains(r##"["$ Failure",3,9,"crash = [1]","","#2f8f8f",1]"##), "{drawn}");
-    assert!(drawn.contains(r#"["checks",12,null,"one leader","S2","",0]"#), "{drawn}");
+    let page = fs::read_to_string(&page_path).unwrap();
+    assert!(page.contains(r##"["$ Failure",3,9,"crash = [1]","","#2f8f8f",1]"##), "{page}");
+    assert!(page.contains(r#"["checks",12,null,"one leader","S2","",0]"#), "{page}");
 
+    // Invalid annotations are errors that name their file and line.
     show(&notes.replace(r#""end":9"#, r#""end":2"#))
         .rejects("notes.jsonl: line 1: it ends at 2, before it starts at 3");
     show(&notes.replace(r#""start":12,"#, ""))
@@ -70,8 +71,8 @@ fn annotations_are_drawn_beside_the_history() {
 fn a_page_never_overwrites_an_input() {
     let history = write_file("kept.jsonl", VALID_HISTORY);
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let detour = folder.join("../tmp/kept.jsonl").display().to_string();
-    for html in [&history, &detour] {
+    let same_file_by_another_path = folder.join("../tmp/kept.jsonl").display().to_string();
+    for html in [&history, &same_file_by_another_path] {
         porcupine(&["check", &history, "--html", html]).rejects("would overwrite the input");
     }
 
@@ -82,4 +83,13 @@ fn a_page_never_overwrites_an_input() {
     porcupine(&["show", &other, "--html", &notes, "--annotations", &notes]).exits(Exit::Error);
     assert_eq!(fs::read_to_string(&history).unwrap(), VALID_HISTORY);
     assert_eq!(fs::read_to_string(&notes).unwrap(), "");
+}
+
+#[test]
+fn the_page_has_the_names_of_clients() {
+    let text =
+        json_lines(&[r#""op":"write","value":1"#]).replace("\"client\":1", "\"client\":\"ada\"");
+    let page = write_file("named.html", "");
+    porcupine(&["show", &write_file("named.jsonl", &text), "--html", &page]).passes();
+    assert!(std::fs::read_to_string(page).unwrap().contains(r#""names":["ada"]"#));
 }

@@ -3,9 +3,12 @@
 //! Most tests run the built program through the helpers in [`support`].
 #![cfg(feature = "cli")]
 
+mod all_orders;
 mod budgets;
 mod encodings;
+mod every_field;
 mod everything;
+mod explanations;
 mod fields;
 mod formats;
 mod html;

@@ -4,16 +4,67 @@
 //! Needs Chromium (`chromium`, or the program that `CHROMIUM` names). If there is none, the tests
 //! print a message and pass.
 //!
-//! [`browse`] opens a page with an action for its script, such as `click=4` for the operation with
-//! that index, and returns the document and the console's output. The script reports what it has
-//! drawn in attributes, which [`data`] reads: `rendered` and `illegal` count operations, `cut`
-//! counts shortened texts, and `lanes` counts rows.
+//! `Operation::new` takes the client, the time and input of the call, and the time and output of
+//! the return.
 
 use porcupine::models::versioned_kv::{Input, Output, VersionedKv};
 use porcupine::{
     Annotation, Operation, Options, PictureOptions, check_operations_verbose, explain, picture,
 };
 use rig::browser::{browse, data};
+
+/// A page after the browser has run its script.
+struct View {
+    dom: String,
+    console: String,
+}
+
+/// How many marked operations lie beyond each edge of the window.
+#[derive(Debug, PartialEq)]
+struct OffScreen {
+    left: usize,
+    right: usize,
+}
+
+impl View {
+    /// Opens a page, whose script then performs `action`, such as `click=4` for a click on the
+    /// operation with that index. Returns `None` if there is no browser.
+    fn open(file_name: &str, page: &str, action: &str) -> Option<View> {
+        let (dom, console) = browse(file_name, page, action)?;
+        Some(View { dom, console })
+    }
+
+    /// A number that the script reports about its drawing: `rendered` and `illegal` count
+    /// operations, `cut` counts shortened texts, `lanes` counts rows, and `selected` is an index.
+    fn number(&self, name: &str) -> usize {
+        data(&self.dom, name).parse().unwrap()
+    }
+
+    fn marked_off_screen(&self) -> OffScreen {
+        let counts: Vec<usize> =
+            data(&self.dom, "steps").split(' ').map(|count| count.parse().unwrap()).collect();
+        OffScreen { left: counts[0], right: counts[1] }
+    }
+
+    /// The HTML of the tooltip, which reaches up to the next element, `left`.
+    fn tooltip(&self) -> &str {
+        &self.dom[self.offset_of("tip")..self.offset_of("left")]
+    }
+
+    /// The attributes of an element, from its id on.
+    fn attributes_of(&self, id: &str) -> &str {
+        self.dom[self.offset_of(id)..].split('>').next().unwrap()
+    }
+
+    fn offset_of(&self, id: &str) -> usize {
+        self.dom.find(&format!("id=\"{id}\"")).unwrap()
+    }
+
+    #[track_caller]
+    fn assert_contains(&self, html: &str) {
+        assert!(self.dom.contains(html), "{html:?} is missing in: {}", self.dom);
+    }
+}
 
 /// Six operations on the keys "k" and "l". Operation 4 gets a value that operation 1 has replaced.
 fn stale_read_history() -> Vec<Operation<Input, Output>> {
@@ -51,45 +102,43 @@ fn the_page_renders_and_marks_what_is_illegal() {
         Annotation::interval("nemesis", 1_200, 2_200, "partition").spanning().with_color("teal"),
         Annotation::point("checks", 3_500, "leader?").with_details("S1 says yes"),
     ];
-    let Some((dom, console)) =
-        browse("stale.html", &render_page(&stale_read_history(), &notes), "")
-    else {
+    let page = render_page(&stale_read_history(), &notes);
+    let Some(view) = View::open("stale.html", &page, "") else {
         return;
     };
-    assert_eq!(console, "");
-    assert!(!dom.contains("data-error"), "{dom}");
-    assert_eq!(data(&dom, "rendered"), "6");
-    assert_eq!(data(&dom, "illegal"), "1");
-    assert!(dom.contains("not linearizable"));
-    assert!(dom.contains("a &lt;test&gt;"));
-    assert!(dom.contains("contradict each other, whatever the others did"));
+    assert_eq!(view.console, "");
+    assert!(!view.dom.contains("data-error"), "{}", view.dom);
+    assert_eq!(view.number("rendered"), 6);
+    assert_eq!(view.number("illegal"), 1);
+    view.assert_contains("not linearizable");
+    view.assert_contains("a &lt;test&gt;");
+    view.assert_contains("contradict each other, whatever the others did");
 
     // There is a tag for each kind of annotation, which can hide that kind.
-    assert!(dom.contains(" nemesis") && dom.contains(" checks"));
+    view.assert_contains(" nemesis");
+    view.assert_contains(" checks");
 }
 
 #[test]
 fn a_click_shows_details() {
-    let Some((dom, console)) =
-        browse("click.html", &render_page(&stale_read_history(), &[]), "click=4")
-    else {
+    let page = render_page(&stale_read_history(), &[]);
+    let Some(view) = View::open("click.html", &page, "click=4") else {
         return;
     };
-    assert_eq!(console, "");
-    assert_eq!(data(&dom, "selected"), "4");
-    assert!(dom.contains("get('k') -&gt; ('x', '1', 'OK')"), "{dom}");
-    assert!(dom.contains("VIOLATION"));
-    assert!(dom.contains("client 1   entry 4   part k"));
+    assert_eq!(view.console, "");
+    assert_eq!(view.number("selected"), 4);
+    view.assert_contains("get('k') -&gt; ('x', '1', 'OK')");
+    view.assert_contains("VIOLATION");
+    view.assert_contains("client 1   entry 4   part k");
 
     // The times from the history, next to those of the axis.
-    assert!(dom.contains("[4000, 5000]"), "{dom}");
+    view.assert_contains("[4000, 5000]");
 
     // Another operation, with its position in the order and the states before and after it.
-    let Some((dom, _)) = browse("click2.html", &render_page(&stale_read_history(), &[]), "click=1")
-    else {
+    let Some(view) = View::open("click2.html", &page, "click=1") else {
         return;
     };
-    assert!(dom.contains("found 'x' at version 1, left 'y' at version 2"), "{dom}");
+    view.assert_contains("found 'x' at version 1, left 'y' at version 2");
 }
 
 /// Two clients take turns, so that no operations overlap.
@@ -108,65 +157,61 @@ fn alternating_puts(operations: usize) -> Vec<Operation<Input, Output>> {
 #[test]
 fn texts_are_not_cut_off_on_the_axis_by_events() {
     let page = render_page(&alternating_puts(60), &[]);
-    let Some((dom, console)) = browse("events.html", &page, "") else { return };
-    assert_eq!(console, "");
-    assert!(!dom.contains("data-error"), "{dom}");
-    assert_eq!(data(&dom, "cut"), "0");
-    assert!(data(&dom, "rendered").parse::<usize>().unwrap() >= 4);
+    let Some(view) = View::open("events.html", &page, "") else { return };
+    assert_eq!(view.console, "");
+    assert!(!view.dom.contains("data-error"), "{}", view.dom);
+    assert_eq!(view.number("cut"), 0);
+    assert!(view.number("rendered") >= 4);
 
-    let Some((dom, _)) = browse("events2.html", &page, "axis=time") else { return };
-    assert!(data(&dom, "cut").parse::<usize>().unwrap() > 10, "{}", data(&dom, "cut"));
+    let Some(view) = View::open("events2.html", &page, "axis=time") else { return };
+    assert!(view.number("cut") > 10, "{}", data(&view.dom, "cut"));
 }
 
 #[test]
 fn pointing_at_an_operation_shows_its_states() {
-    let Some((dom, console)) =
-        browse("hover.html", &render_page(&stale_read_history(), &[]), "hover=1")
-    else {
+    let page = render_page(&stale_read_history(), &[]);
+    let Some(view) = View::open("hover.html", &page, "hover=1") else {
         return;
     };
-    assert_eq!(console, "");
+    assert_eq!(view.console, "");
 
-    let tip = &dom[dom.find("id=\"tip\"").unwrap()..dom.find("id=\"left\"").unwrap()];
+    let tip = view.tooltip();
     assert!(tip.contains("found 'x' at version 1, left 'y' at version 2"), "{tip}");
 }
 
 /// The contradicting operations are far apart. A button leads from one to the other.
 #[test]
 fn steps_lead_to_what_is_marked_and_not_on_the_screen() {
+    // The puts to "m" come before 200 other operations, and the stale get comes after them.
     let mut history = alternating_puts(200);
     history.push(Operation::new(7, 0, Input::put("m", "x", 0), 1, Output::Done));
     history.push(Operation::new(7, 2, Input::put("m", "y", 1), 3, Output::Done));
     let stale = Output::value("x", 1);
     history.push(Operation::new(7, 500_000_000, Input::get("m"), 500_000_001, stale));
     let page = render_page(&history, &[]);
-    let Some((dom, console)) = browse("steps.html", &page, "") else { return };
-    assert_eq!(console, "");
-
-    // The first two numbers count the marked operations beyond the left and the right edge.
-    let steps = |dom: &str| -> Vec<usize> {
-        data(dom, "steps").split(' ').map(|count| count.parse().unwrap()).collect()
-    };
+    let Some(view) = View::open("steps.html", &page, "") else { return };
+    assert_eq!(view.console, "");
 
     // The violation is visible. The write that contradicts it is further to the left.
-    assert_eq!(data(&dom, "illegal"), "1");
-    assert_eq!(steps(&dom)[..2], [1, 0], "{}", data(&dom, "steps"));
+    assert_eq!(view.number("illegal"), 1);
+    assert_eq!(view.marked_off_screen(), OffScreen { left: 1, right: 0 });
 
-    let Some((dom, _)) = browse("steps2.html", &page, "step") else { return };
-    assert_eq!(steps(&dom)[..2], [0, 1], "{}", data(&dom, "steps"));
-    assert_ne!(data(&dom, "selected"), "");
+    let Some(view) = View::open("steps2.html", &page, "step") else { return };
+    assert_eq!(view.marked_off_screen(), OffScreen { left: 0, right: 1 });
+    assert_ne!(data(&view.dom, "selected"), "");
 }
 
 /// Each partition has its name as a title. A folded partition shows only its title.
 #[test]
 fn partitions_fold() {
     let page = render_page(&stale_read_history(), &[]);
-    let Some((dom, console)) = browse("fold.html", &page, "") else { return };
-    assert_eq!(console, "");
-    assert_eq!(data(&dom, "lanes"), "7"); // k and 4 clients, l and 1
-    let Some((dom, _)) = browse("fold2.html", &page, "fold") else { return };
-    assert_eq!(data(&dom, "lanes"), "2");
-    assert_eq!(data(&dom, "rendered"), "6");
+    let Some(view) = View::open("fold.html", &page, "") else { return };
+    assert_eq!(view.console, "");
+    assert_eq!(view.number("lanes"), 7); // two titles, four clients of "k", and one of "l"
+
+    let Some(view) = View::open("fold2.html", &page, "fold") else { return };
+    assert_eq!(view.number("lanes"), 2);
+    assert_eq!(view.number("rendered"), 6);
 }
 
 #[test]
@@ -177,44 +222,56 @@ fn with_many_lanes_the_linearizable_partitions_start_folded() {
         many.push(Operation::new(100 + index, 10, key, 20, Output::NoKey));
     }
 
-    let Some((dom, _)) = browse("fold3.html", &render_page(&many, &[]), "") else { return };
-    assert_eq!(data(&dom, "lanes"), "56"); // 52 names and the 4 clients of k
+    let page = render_page(&many, &[]);
+    let Some(view) = View::open("fold3.html", &page, "") else { return };
+    assert_eq!(view.number("lanes"), 56); // 52 names and the 4 clients of k
 }
 
+/// The buttons are about violations and partitions, so a legal history of one key needs none.
 #[test]
 fn buttons_are_hidden_unless_they_apply() {
-    let button = |dom: &str, id: &str| {
-        let start = dom.find(&format!("id=\"{id}\"")).unwrap();
-        dom[start..].split('>').next().unwrap().to_owned()
-    };
-    let Some((dom, _)) = browse("sound.html", &render_page(&alternating_puts(3), &[]), "") else {
+    let page = render_page(&alternating_puts(3), &[]);
+    let Some(view) = View::open("sound.html", &page, "") else {
         return;
     };
     for id in ["jump", "why", "folds"] {
-        assert!(button(&dom, id).contains("display: none"), "{id}: {}", button(&dom, id));
+        assert!(
+            view.attributes_of(id).contains("display: none"),
+            "{id}: {}",
+            view.attributes_of(id)
+        );
     }
 
-    let Some((dom, _)) = browse("unsound.html", &render_page(&stale_read_history(), &[]), "")
-    else {
+    let page = render_page(&stale_read_history(), &[]);
+    let Some(view) = View::open("unsound.html", &page, "") else {
         return;
     };
     for id in ["jump", "why", "folds"] {
-        assert!(!button(&dom, id).contains("display: none"), "{id}: {}", button(&dom, id));
+        assert!(
+            !view.attributes_of(id).contains("display: none"),
+            "{id}: {}",
+            view.attributes_of(id)
+        );
     }
 }
 
 #[test]
 fn an_empty_history_has_a_page() {
-    let Some((dom, console)) = browse("empty.html", &render_page(&[], &[]), "") else { return };
-    assert_eq!(console, "");
-    assert_eq!(data(&dom, "rendered"), "0");
+    let page = render_page(&[], &[]);
+    let Some(view) = View::open("empty.html", &page, "") else { return };
+    assert_eq!(view.console, "");
+    assert_eq!(view.number("rendered"), 0);
 }
 
-/// The page of twenty thousand operations, of which one is illegal, and their number.
-fn page_of_a_long_history() -> (String, usize) {
+// The size of the long history.
+const ROUNDS: u64 = 1_000;
+const CLIENTS: i64 = 20;
+
+/// In each round, two puts compete and the other clients read. One answer is illegal.
+fn page_of_a_long_history() -> String {
     let mut history = Vec::new();
-    for round in 0..1_000u64 {
-        for client in 0..20 {
+    for round in 0..ROUNDS {
+        for client in 0..CLIENTS {
             let call = round * 1_000_000 + client as u64 * 1_000;
             let (input, output) = match client {
                 0 => (Input::put("key", "some value", round), Output::Done),
@@ -225,12 +282,12 @@ fn page_of_a_long_history() -> (String, usize) {
         }
     }
     history[15_000].returned.as_mut().unwrap().output = Output::value("nobody wrote this", 700);
-    (render_page(&history, &[]), history.len())
+    render_page(&history, &[])
 }
 
 #[test]
 fn a_long_history_stays_small() {
-    let (page, _) = page_of_a_long_history();
+    let page = page_of_a_long_history();
     assert!(page.len() < 5_000_000, "{} bytes", page.len());
 }
 
@@ -238,20 +295,21 @@ fn a_long_history_stays_small() {
 #[test]
 #[ignore = "endurance"]
 fn a_long_history_stays_smooth() {
-    let (page, operations) = page_of_a_long_history();
-    let Some((dom, console)) = browse("long.html", &page, "frames=60") else { return };
-    assert_eq!(console, "");
+    let page = page_of_a_long_history();
+    let Some(view) = View::open("long.html", &page, "frames=60") else { return };
+    assert_eq!(view.console, "");
 
     // All rows except those below the edge of the window.
-    let rendered: usize = data(&dom, "rendered").parse().unwrap();
+    let rendered = view.number("rendered");
     assert!(rendered >= 10_000, "{rendered} drawn");
-    assert_eq!(data(&dom, "illegal"), "1");
+    assert_eq!(view.number("illegal"), 1);
 
     // There is no time limit here, because other tests may keep the machine busy. The figure is
     // printed for interested readers.
     let frames: Vec<f64> =
-        data(&dom, "frames").split(' ').map(|frame| frame.parse().unwrap()).collect();
+        data(&view.dom, "frames").split(' ').map(|frame| frame.parse().unwrap()).collect();
     let [median, p90, slowest] = frames[..] else { panic!("{frames:?}") };
+    let operations = ROUNDS * CLIENTS as u64;
     println!(
         "{operations} operations, {} bytes: half of 60 frames within {median} ms, \
          9 of 10 within {p90} ms, the slowest {slowest} ms",

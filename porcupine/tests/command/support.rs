@@ -137,6 +137,20 @@ pub(crate) fn sequential_txt(operations: &[(u32, &str, u32)]) -> String {
     lines.collect()
 }
 
+/// A history.txt in which ten clients add the numbers below `count` to a set. The read at its end
+/// lacks the number 6.
+pub(crate) fn lost_add(count: usize) -> String {
+    let mut text = String::new();
+    for value in 0..count {
+        let client = value % 10;
+        text += &format!("{client} :invoke :add {value}\n{client} :ok :add {value}\n");
+    }
+
+    let members: Vec<String> =
+        (0..count).filter(|value| *value != 6).map(|value| value.to_string()).collect();
+    text + &format!("0 :invoke :read nil\n0 :ok :read #{{{}}}\n", members.join(" "))
+}
+
 pub(crate) fn gzipped(text: &str) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     encoder.write_all(text.as_bytes()).unwrap();

@@ -32,12 +32,13 @@ fn an_illegal_history_is_a_violation_and_is_explained() {
 
 #[test]
 fn json_has_a_verdict_for_each_partition() {
-    let bad = VALID_HISTORY.replace(r#""out_value":"y""#, r#""out_value":"z""#)
+    // In the bad file, the key "k" is illegal, and a second key "l" is legal.
+    let bad_history = VALID_HISTORY.replace(r#""out_value":"y""#, r#""out_value":"z""#)
         + r#"{"client":7,"op":"get","key":"l","err":"ErrNoKey","call":35,"return":49}"#;
-    let good = write_file("json-good.jsonl", VALID_HISTORY);
-    let bad = write_file("json-bad.jsonl", &bad);
-    let broken = write_file("json-broken.jsonl", "nonsense");
-    let run = porcupine(&["check", "--json", "--explain", &good, &bad, &broken]);
+    let good_file = write_file("json-good.jsonl", VALID_HISTORY);
+    let bad_file = write_file("json-bad.jsonl", &bad_history);
+    let broken_file = write_file("json-broken.jsonl", "nonsense");
+    let run = porcupine(&["check", "--json", "--explain", &good_file, &bad_file, &broken_file]);
     run.exits(Exit::Error);
 
     let text = run.stdout;
@@ -77,6 +78,8 @@ fn weaker_conditions_are_named() {
         .prints("  violated: sequential consistency, read your writes\n");
 }
 
+/// Client 2 reads 2 and then the older 1. The check of monotonic reads cannot see that, because it
+/// allows the writes of others in any order. So the output must not say that it holds.
 #[test]
 fn no_session_guarantee_is_claimed_for_a_lagging_replica() {
     let history =
@@ -91,6 +94,7 @@ fn an_unexplained_first_read_suggests_init() {
     porcupine(&[&first]).finds_violation().prints("line 1 may have seen the initial value");
     porcupine(&[&first, "--init", "0"]).passes();
 
+    // The hint is pointless if the user has given a value, or if a write precedes the read.
     let later = write_file("later-read.txt", &sequential_txt(&[(1, "write", 3), (0, "read", 0)]));
     for arguments in [&[&*first, "--init", "1"][..], &[&*later]] {
         porcupine(arguments).finds_violation().omits("--init");
