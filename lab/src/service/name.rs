@@ -20,8 +20,8 @@ const RESERVED: &str = "abstract alloc as async await become box break build con
 
 /// Names that are private to the template's upgrade test. A machine may have one of them, because
 /// that file refers to the machine only by its full path.
-const HARMLESS_NAMES: [&str; 6] =
-    ["ALREADY", "CallResult", "FinalBuild", "LeaderProbes", "RolledBack", "UpgradeTimes"];
+const HARMLESS_NAMES: [&str; 7] =
+    ["ALREADY", "CallResult", "FinalBuild", "LeaderProbe", "LeaderProbes", "RolledBack", "Rollout"];
 
 /// Checks `name` against the template and the labs at `root`. The error leaves it to the caller to
 /// quote the name.

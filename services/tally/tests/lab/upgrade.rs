@@ -4,7 +4,7 @@
 //! same names. Each wraps the service's own machine, and `after` adds one request and two fields.
 //!
 //! A server can change its build only when it restarts. While the *nemesis* injects crashes and
-//! other faults, the group therefore runs a changing mix of both. Clients of either build must get
+//! other faults, the group therefore runs a changing mix of both. A client of either build must get
 //! correct replies throughout, and once all servers are upgraded, their states must be equal.
 
 use std::collections::BTreeMap;
@@ -145,7 +145,7 @@ enum FinalBuild {
     RolledBack,
 }
 
-/// Decides which build a server gets when it starts. Clones share their state.
+/// The build that each server gets when it starts. A clone shares its state.
 #[derive(Clone)]
 struct Rollout {
     /// For each server, the time on the test's clock from which a restart gives it the new build.
@@ -178,7 +178,7 @@ impl Rollout {
     }
 }
 
-/// Says whether one server leads, whichever build it runs.
+/// A function that says whether one server leads, whichever build it runs.
 type LeaderProbe = Box<dyn Fn() -> bool + Send>;
 
 /// A probe for each server, with which the nemesis aims its faults at the leader.
