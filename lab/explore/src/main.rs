@@ -73,6 +73,8 @@ fn run_search(search: &Search, states: usize) -> Result<Verdict> {
     let mut plan = search.plan;
     plan.limits.states = states;
 
+    // The kinds of search have different types of messages, so each arm prints its own outcome,
+    // after it has removed the status line.
     match search.kind {
         Kind::Plan => {
             let outcome = plan.explore(report)?;
@@ -87,6 +89,7 @@ fn run_search(search: &Search, states: usize) -> Result<Verdict> {
             })
         }
         Kind::ForgottenVote => {
+            // In a group with fixed members, `changes` limits the transfers of the leadership.
             let limits = raft_explore::Limits { changes: plan.transfers, ..plan.limits };
             let (outcome, coverage) = raft_explore::explore_forgotten_vote(&limits, report)?;
             drop(status);

@@ -139,14 +139,19 @@ impl ExploreArgs {
     fn search(&self) -> Search {
         let is_forgotten_vote = self.is_forgotten_vote();
         let lost_disks = self.emptied.unwrap_or(0);
-        let changes = self.changes.unwrap_or(0);
+
+        // The script of the forgotten vote already has its elections, and continues with a
+        // heartbeat. A lost disk takes the place of the usual crash.
+        let default_elections = if is_forgotten_vote { 0 } else { 2 };
+        let default_heartbeats = if is_forgotten_vote { 1 } else { 0 };
+        let default_crashes = if lost_disks == 0 { 1 } else { 0 };
         let mut plan = Plan::new(Limits {
-            elections: self.elections.unwrap_or(if is_forgotten_vote { 0 } else { 2 }),
+            elections: self.elections.unwrap_or(default_elections),
             commands: self.commands.unwrap_or(1),
-            crashes: self.crashes.unwrap_or(if lost_disks == 0 { 1 } else { 0 }),
+            crashes: self.crashes.unwrap_or(default_crashes),
             snapshots: self.snapshots.unwrap_or(0),
-            heartbeats: self.heartbeats.unwrap_or(if is_forgotten_vote { 1 } else { 0 }),
-            changes,
+            heartbeats: self.heartbeats.unwrap_or(default_heartbeats),
+            changes: self.changes.unwrap_or(0),
             ..Limits::SMALL
         });
 
@@ -207,6 +212,7 @@ impl ExploreArgs {
 
 impl fmt::Display for Search {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // A plan's text begins like "3 servers", which is where a scripted start is mentioned.
         let start = match self.kind {
             Kind::Plan => "servers",
             Kind::Conflicts => "servers with logs that conflict",

@@ -175,6 +175,15 @@ enum Wait {
 }
 
 impl TimedServer {
+    /// Whether the current leader tells this server, with `refill`, that its recovery may end.
+    fn is_offer_to_end_recovery(&self, event: Event<&CoreMessage>) -> bool {
+        let Event::Receive(CoreMessage::Request { request: Request::Append(args), .. }) = event
+        else {
+            return false;
+        };
+        args.refill.is_some() && args.term == self.core.node().term()
+    }
+
     /// Whether this server is still a candidate in the election with the forgotten vote.
     fn counts_forgotten_vote(&self) -> bool {
         let node = self.core.node();
@@ -203,12 +212,7 @@ impl Server for TimedServer {
             }
         };
 
-        // With `refill`, a leader tells a recovering server that its recovery may end.
-        if let Event::Receive(CoreMessage::Request { request: Request::Append(args), .. }) = event
-            && args.refill.is_some()
-            && args.term == self.core.node().term()
-            && self.wait == Wait::Over
-        {
+        if self.wait == Wait::Over && self.is_offer_to_end_recovery(event) {
             self.wait = Wait::Offered;
         }
 
@@ -221,7 +225,8 @@ impl Server for TimedServer {
                 send(to, TimedMessage::Core(message));
             }
         };
-        self.core.handle(event, self.wait != Wait::Running, &mut send_core);
+        let has_waited = self.wait != Wait::Running;
+        self.core.handle(event, has_waited, &mut send_core);
 
         // The election is over, so the assumption now allows the timeout to pass.
         if was_counting && !self.counts_forgotten_vote() {

@@ -27,8 +27,8 @@ impl CoreMessage {
             return CoreMessage::Reply { from, reply, sent };
         }
 
-        // Of the request's number, only the epoch is kept, by which a restarted caller drops the
-        // reply.
+        // Of the request's number, only the range (its *epoch*) is kept. By that, a caller which
+        // has lost its disk since then recognises the reply as outdated.
         let reply = Reply::Vote(RequestVoteReply { term, granted: false });
         let number = sent.number() / NUMBERS_PER_EPOCH * NUMBERS_PER_EPOCH;
         CoreMessage::Reply { from, reply, sent: sent.only_term(Term::ZERO).with_number(number) }

@@ -1,4 +1,7 @@
 //! A search of our own Raft, in which every rule and every fault can be combined with every other.
+//!
+//! A [`Plan`] first takes a new group to its [`Start`] in a fixed run, the *prelude*, and searches
+//! from there. It can write a counterexample as a *scenario*: a script for raft-core's tests.
 
 use std::fmt;
 
@@ -128,24 +131,7 @@ impl Plan {
     /// Creates the group, and takes it to the state at which the search starts.
     fn prelude(&self) -> Result<Prelude, Error> {
         self.validate()?;
-        let Plan { servers, rules, slow_disks, includes, .. } = *self;
-        let members = self.learners().map(|learners| members::initial(servers, learners));
-        let may_lose_disk = self.loses_disks();
-        let setting = Setting { may_lose_disk, slow_disks, includes, ..Setting::default() };
-
-        let mut group = Vec::new();
-        for id in 0..servers {
-            let config = Config { members, rules, ..Config::paper(ServerId::new(id), servers) };
-            let mut node = Node::new(config, Time::ZERO, &mut draw_lowest)
-                .map_err(|error| Error::Start(error.to_string()))?;
-            if id < self.declared {
-                node.declare_new();
-                // A step hands the declaration out for saving.
-                let _ = node.step(Time::ZERO, raft_core::consensus::Event::Tick, &mut draw_lowest);
-                node.forget_past();
-            }
-            group.push(CoreServer::with_setting(node, setting));
-        }
+        let group = (0..self.servers).map(|id| self.new_server(id)).collect::<Result<_, _>>()?;
 
         // Heartbeats are late only in the search itself, and not on the way to its start.
         let mut prelude = Prelude::play(group, self.first_command(), self.start);
@@ -153,6 +139,27 @@ impl Plan {
             server.setting.late_heartbeats = self.late_heartbeats;
         }
         Ok(prelude)
+    }
+
+    /// Creates server `id` with an empty log.
+    fn new_server(&self, id: u32) -> Result<CoreServer, Error> {
+        let Plan { servers, rules, slow_disks, includes, .. } = *self;
+        let members = self.learners().map(|learners| members::initial(servers, learners));
+        let config = Config { members, rules, ..Config::paper(ServerId::new(id), servers) };
+        let mut node = Node::new(config, Time::ZERO, &mut draw_lowest)
+            .map_err(|error| Error::Start(error.to_string()))?;
+
+        if id < self.declared {
+            node.declare_new();
+            // The node's next step asks to save the declaration. That step is taken here, because
+            // a server must begin the search with nothing left to save.
+            let _ = node.step(Time::ZERO, raft_core::consensus::Event::Tick, &mut draw_lowest);
+            node.forget_past();
+        }
+
+        let may_lose_disk = self.loses_disks();
+        let setting = Setting { may_lose_disk, slow_disks, includes, ..Setting::default() };
+        Ok(CoreServer::with_setting(node, setting))
     }
 
     /// The command of a scenario that creates the group.

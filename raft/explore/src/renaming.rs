@@ -3,12 +3,16 @@
 //! If two states differ only in the names of the servers, then so do their runs, so the search
 //! visits only one of them. A [`Server`] needs no code to rename itself. To rename a state, we take
 //! the event that first produced it, rename that, and apply it to the renamed predecessor.
+//!
+//! All values are ids into [`Locals`]. A *core* is a server's own state, and a *local state* adds
+//! the set of messages that it has sent to each peer.
 
 use std::rc::Rc;
 
 use crate::Action;
 use crate::locals::{
-    Cause, CoreId, EMPTY_SET, Input, Local, LocalId, Locals, MessageId, Origin, SetId,
+    Cause, CoreId, CoreOrigin, EMPTY_SET, Input, Local, LocalId, Locals, MessageId, MessageOrigin,
+    SetId,
 };
 use crate::server::Server;
 
@@ -20,6 +24,7 @@ pub(crate) struct Renaming<const N: usize> {
     messages: IdMap,
     sets: IdMap,
     locals: IdMap,
+    /// For the facts that a run has established, which the search renames itself.
     pub(crate) promises: IdMap,
 }
 
@@ -82,12 +87,12 @@ impl<const N: usize> Renaming<N> {
             return Some(known);
         }
 
-        let Local { core, sent } = *locals.locals.get(id);
+        let Local { core, sent } = locals.local(id);
         let mut renamed = Local { core: self.rename_core(core, locals)?, sent: [EMPTY_SET; N] };
         for (to, set) in sent.into_iter().enumerate() {
             renamed.sent[self.names[to]] = self.rename_set(set, locals)?;
         }
-        Some(self.locals.set(id, locals.locals.intern(Rc::new(renamed))))
+        Some(self.locals.set(id, locals.intern_local(renamed)))
     }
 
     /// Renames each message of a set.
@@ -110,8 +115,8 @@ impl<const N: usize> Renaming<N> {
         }
 
         let renamed = match locals.core_origins[id as usize] {
-            Origin::Start(server) => locals.starts[self.names[server]],
-            Origin::Step(before, Cause { event, torn }) => {
+            CoreOrigin::Start(server) => locals.starts[self.names[server]],
+            CoreOrigin::Step { before, cause: Cause { event, torn } } => {
                 let before = self.rename_core(before, locals)?;
                 let event = self.rename_event(event, locals)?;
                 let effect = locals.effect(before, event).ok()?;
@@ -120,7 +125,6 @@ impl<const N: usize> Renaming<N> {
                     Some(crash) => *effect.torn.get(usize::from(crash))?,
                 }
             }
-            Origin::Sent { .. } | Origin::Rest(..) => return None,
         };
         Some(self.cores.set(id, renamed))
     }
@@ -136,7 +140,7 @@ impl<const N: usize> Renaming<N> {
         }
 
         let renamed = match locals.message_origins[id as usize] {
-            Origin::Sent { core, event, to, nth } => {
+            MessageOrigin::Sent { core, event, to, nth } => {
                 let core = self.rename_core(core, locals)?;
                 let event = self.rename_event(event, locals)?;
                 let effect = locals.effect(core, event).ok()?;
@@ -144,12 +148,13 @@ impl<const N: usize> Renaming<N> {
                 let mut to_receiver = effect.sent.iter().filter(|sent| usize::from(sent.to) == to);
                 to_receiver.nth(nth)?.message
             }
-            Origin::Rest(receiver, message) => {
+            MessageOrigin::Substitute { receiver, original } => {
                 let receiver = self.rename_core(receiver, locals)?;
-                let message = self.rename_message(message, locals)?;
-                locals.rest_of(receiver, message)?
+                let original = self.rename_message(original, locals)?;
+                locals.substitute_for(receiver, original)?
             }
-            Origin::Start(_) | Origin::Step(..) => return None,
+            // No step has sent this message, so there is none to repeat.
+            MessageOrigin::Start => return None,
         };
         Some(self.messages.set(id, renamed))
     }

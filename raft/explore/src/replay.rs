@@ -1,4 +1,4 @@
-//! Rebuilds a run with all its events.
+//! Turns the steps of a counterexample into a [`Trace`] in which every message has a sender.
 //!
 //! The search delivers messages immediately if they do not change their receiver, and keeps only
 //! those that matter ([`Locals::settle`]). A trace has to show those deliveries too, wherever the
@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use crate::Action;
-use crate::locals::{Cause, CoreId, Envelope, Input, Locals, MessageId};
+use crate::locals::{Cause, CoreId, Envelope, Input, Locals};
 use crate::server::Server;
 use crate::trace::{Happened, Step, Trace};
 
@@ -18,23 +18,30 @@ use crate::trace::{Happened, Step, Trace};
 pub(crate) struct Replay<const N: usize> {
     servers: [CoreId; N],
     steps: Vec<TakenStep>,
-    /// All messages so far, with their receivers, and the step that sent each of them first.
-    /// `None`: it was sent before the start.
-    sent: BTreeMap<(usize, MessageId), Option<usize>>,
+    /// All messages so far, each with the moment at which it was first sent.
+    sent: BTreeMap<Envelope, SentAt>,
 }
 
+#[derive(Clone, Copy)]
+enum SentAt {
+    BeforeStart,
+    /// A position in `Replay::steps`.
+    Step(usize),
+}
+
+/// A step of the run, which the trace may or may not show.
 struct TakenStep {
     server: usize,
     cause: Cause,
     /// The server after the step; `None` if the step failed.
-    to: Option<CoreId>,
+    after: Option<CoreId>,
     /// Whether the trace must show the step.
     needed: bool,
 }
 
 impl<const N: usize> Replay<N> {
-    pub(crate) fn new(servers: [CoreId; N], initial_messages: &[(usize, MessageId)]) -> Replay<N> {
-        let sent = initial_messages.iter().map(|&message| (message, None)).collect();
+    pub(crate) fn new(servers: [CoreId; N], initial_messages: &[Envelope]) -> Replay<N> {
+        let sent = initial_messages.iter().map(|&message| (message, SentAt::BeforeStart)).collect();
         Replay { servers, steps: Vec::new(), sent }
     }
 
@@ -43,29 +50,30 @@ impl<const N: usize> Replay<N> {
         &mut self,
         server: usize,
         cause: Cause,
-        to: Option<CoreId>,
+        after: Option<CoreId>,
         locals: &mut Locals<S, N>,
     ) {
-        let needed = to != Some(self.servers[server]);
-        self.add(TakenStep { server, cause, to, needed }, locals);
+        let needed = after != Some(self.servers[server]);
+        self.add(TakenStep { server, cause, after, needed }, locals);
         self.deliver_quiet_messages(locals);
     }
 
     /// Delivers every message that leaves its receiver unchanged, until no new replies appear.
     fn deliver_quiet_messages<S: Server>(&mut self, locals: &mut Locals<S, N>) {
         loop {
-            let waiting: Vec<(usize, MessageId)> = self.sent.keys().copied().collect();
-            let before = self.sent.len();
-            for (server, message) in waiting {
+            let waiting: Vec<Envelope> = self.sent.keys().copied().collect();
+            let sent_before = self.sent.len();
+            for Envelope { to, message } in waiting {
+                let server = usize::from(to);
                 let core = self.servers[server];
                 let event = Input::Received(message);
                 let effect = locals.effect(core, event);
                 if effect.is_ok_and(|effect| effect.core == core && effect.torn.is_empty()) {
                     let cause = Cause { event, torn: None };
-                    self.add(TakenStep { server, cause, to: Some(core), needed: false }, locals);
+                    self.add(TakenStep { server, cause, after: Some(core), needed: false }, locals);
                 }
             }
-            if self.sent.len() == before {
+            if self.sent.len() == sent_before {
                 return;
             }
         }
@@ -73,47 +81,57 @@ impl<const N: usize> Replay<N> {
 
     /// Applies a step, and keeps it if it is needed or has sent a new message.
     fn add<S: Server>(&mut self, taken: TakenStep, locals: &mut Locals<S, N>) {
-        let TakenStep { server, cause, to, .. } = taken;
-        let before = self.sent.len();
+        let TakenStep { server, cause, after, .. } = taken;
+        let sent_before = self.sent.len();
         if cause.torn.is_none()
             && let Ok(effect) = locals.effect(self.servers[server], cause.event)
         {
-            for &Envelope { to, message } in effect.sent.iter() {
-                self.sent.entry((to.into(), message)).or_insert(Some(self.steps.len()));
+            for &envelope in effect.sent.iter() {
+                self.sent.entry(envelope).or_insert(SentAt::Step(self.steps.len()));
             }
         }
 
-        self.servers[server] = to.unwrap_or(self.servers[server]);
-        if taken.needed || self.sent.len() > before {
+        self.servers[server] = after.unwrap_or(self.servers[server]);
+        if taken.needed || self.sent.len() > sent_before {
             self.steps.push(taken);
         }
     }
 
     /// The steps that change a server, and the steps that sent the messages which those receive.
     pub(crate) fn trace<S: Server>(mut self, locals: &Locals<S, N>) -> Trace<S::Message> {
-        // Going backwards, each needed delivery makes the step that sent its message needed too.
+        self.mark_senders_as_needed();
+        let needed = self.steps.iter().filter(|taken| taken.needed);
+        Trace { steps: needed.map(|taken| taken.to_trace_step(locals)).collect() }
+    }
+
+    /// Marks each step that has sent a message which a needed step receives. A sender precedes its
+    /// receiver, so one backward pass finds whole chains of requests and replies.
+    fn mark_senders_as_needed(&mut self) {
         for index in (0..self.steps.len()).rev() {
             let TakenStep { server, cause, needed, .. } = self.steps[index];
-            if needed
-                && let Input::Received(message) = cause.event
-                && let Some(&Some(sender)) = self.sent.get(&(server, message))
-            {
-                self.steps[sender].needed = true;
+            let Input::Received(message) = cause.event else { continue };
+            let sent_at = self.sent.get(&Envelope { to: server as u8, message });
+            if needed && let Some(&SentAt::Step(sending_step)) = sent_at {
+                self.steps[sending_step].needed = true;
             }
         }
+    }
+}
 
-        let needed = self.steps.into_iter().filter(|taken| taken.needed);
-        let steps = needed.map(|TakenStep { server, cause, to, .. }| Step {
-            server,
-            event: match cause.event {
-                Input::Own(action) => Happened::Own(action),
-                Input::Transfer(to) => Happened::Own(Action::Promote(to)),
-                Input::LoseDisk => Happened::Own(Action::Crash),
-                Input::Received(message) => Happened::Received(locals.message(message).clone()),
-            },
-            crashed: cause.torn.is_some() || cause.event == Input::LoseDisk,
-            view: to.map(|to| locals.core_view(to).clone()),
-        });
-        Trace { steps: steps.collect() }
+impl TakenStep {
+    /// The public form of this step, with values in place of ids.
+    fn to_trace_step<S: Server, const N: usize>(&self, locals: &Locals<S, N>) -> Step<S::Message> {
+        let event = match self.cause.event {
+            Input::Own(action) => Happened::Own(action),
+            Input::Transfer(to) => Happened::Own(Action::Promote(to)),
+            Input::LoseDisk => Happened::Own(Action::Crash),
+            Input::Received(message) => Happened::Received(locals.message(message).clone()),
+        };
+        Step {
+            server: self.server,
+            event,
+            crashed: self.cause.torn.is_some() || self.cause.event == Input::LoseDisk,
+            view: self.after.map(|core| locals.core_view(core).clone()),
+        }
     }
 }

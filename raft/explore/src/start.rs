@@ -13,6 +13,11 @@ use crate::message::CoreMessage;
 use crate::server::{Event, Server as _};
 use crate::{Action, script};
 
+/// S0, which takes all actions on the way to a start.
+const LEADER: usize = 0;
+/// S1, which loses its disk for [`Start::Recovering`].
+const WIPED: usize = 1;
+
 /// The state of the group when a search begins. Each one follows from the one before it, and no
 /// messages are in flight.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -51,23 +56,29 @@ impl Prelude {
             prelude.deliver_all();
         }
         if start >= Start::Recovering {
-            let voters = prelude.group[0].node().members().voters.len() as usize;
-            prelude.act(Action::Propose, "propose S0 x");
-            prelude.reach_only(1..voters - 1);
-
-            prelude.group[1].lose_disk();
-            let _ = writeln!(prelude.script, "{}", script::lost_disk(ServerId::new(1)));
-            prelude.act(Action::Heartbeat, "heartbeat S0");
-            // Only S1 gets the heartbeat, and its reply tells S0 of the loss.
-            prelude.reach_only(1..2);
+            prelude.begin_recovery();
         }
         prelude
+    }
+
+    /// Goes from [`Start::FirstEntry`] to [`Start::Recovering`].
+    fn begin_recovery(&mut self) {
+        let last_voter = self.group[LEADER].node().members().voters.len() as usize - 1;
+        self.act(Action::Propose, "propose S0 x");
+        self.reach_only(LEADER + 1..last_voter);
+
+        self.group[WIPED].lose_disk();
+        let _ = writeln!(self.script, "{}", script::lost_disk(ServerId::new(WIPED as u32)));
+
+        // Only S1 gets the heartbeat, and its reply tells S0 of the loss.
+        self.act(Action::Heartbeat, "heartbeat S0");
+        self.reach_only([WIPED]);
     }
 
     /// Lets S0 take `action`, for which a script has `command`.
     fn act(&mut self, action: Action, command: &str) {
         let _ = writeln!(self.script, "({command})");
-        self.step(0, Event::Own(action));
+        self.step(LEADER, Event::Own(action));
     }
 
     fn step(&mut self, server: usize, event: Event<&CoreMessage>) {
@@ -88,8 +99,8 @@ impl Prelude {
     }
 
     /// Delivers the requests of S0 to these followers, and their replies. The rest is lost.
-    fn reach_only(&mut self, followers: std::ops::Range<usize>) {
-        for receiver in followers.flat_map(|follower| [follower, 0]) {
+    fn reach_only(&mut self, followers: impl IntoIterator<Item = usize>) {
+        for receiver in followers.into_iter().flat_map(|follower| [follower, LEADER]) {
             let _ = writeln!(self.script, "(deliver to=S{receiver})");
             let (now, later) = self.in_flight.drain(..).partition(|(to, _)| *to == receiver);
             self.in_flight = later;

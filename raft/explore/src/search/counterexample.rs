@@ -15,28 +15,16 @@ impl<S: Server, const N: usize> Search<S, N> {
     /// Returns the violated property and a run that violates it, which leads to the state `last`
     /// and takes one more step.
     pub(super) fn counterexample(&mut self, last: StateId) -> (String, Trace<S::Message>) {
-        let mut state = self.states[INITIAL_STATE as usize];
+        let mut state = self.states.get(INITIAL_STATE);
         let cores = state.servers.map(|id| self.locals.core(id));
         let mut replay = Replay::new(cores, &self.locals.initial_messages);
-        for goal in self.path_to(last) {
+        for goal in self.states.path_to(last) {
             state = self.replay_step(&state, goal, &mut replay);
         }
 
         let (Violation { server, failure }, core) = self.find_violation(&state);
         replay.step(server, failure.cause, core, &mut self.locals);
         (failure.problem, replay.trace(&self.locals))
-    }
-
-    /// The stored states after the initial one, up to and including `last`.
-    fn path_to(&self, last: StateId) -> Vec<State<N>> {
-        let mut path = Vec::new();
-        let mut id = last;
-        while id != INITIAL_STATE {
-            path.push(self.states[id as usize]);
-            id = self.parents[id as usize];
-        }
-        path.reverse();
-        path
     }
 
     /// Adds a step from `state` to some renaming of `goal` to the replay, and returns its result.
@@ -67,7 +55,7 @@ impl<S: Server, const N: usize> Search<S, N> {
 
         for (server, step) in steps {
             let checked = match self.successor(state, server, step) {
-                Ok(Some(after)) => self.check(&after, server, step),
+                Ok(Some(after)) => self.check_logs(&after, server, step),
                 Ok(None) => continue,
                 Err(violation) => Err(violation),
             };

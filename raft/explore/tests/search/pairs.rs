@@ -6,9 +6,19 @@
 use raft_core::consensus::Rules;
 use raft_explore::{Limitation, Limits, Outcome, Plan, Progress, Start, switches};
 
-/// The election timeouts and further commands of a pair's successive searches. Each search has 10
-/// to 30 times as many states as the one before it.
-const DEPTHS: [(u8, u8); 4] = [(1, 0), (1, 1), (2, 1), (3, 1)];
+/// The election timeouts and further commands that a search allows.
+struct Depth {
+    elections: u8,
+    commands: u8,
+}
+
+/// A pair's successive searches. Each has 10 to 30 times as many states as the one before it.
+const DEPTHS: [Depth; 4] = [
+    Depth { elections: 1, commands: 0 },
+    Depth { elections: 1, commands: 1 },
+    Depth { elections: 2, commands: 1 },
+    Depth { elections: 3, commands: 1 },
+];
 
 /// A rule, a fault or a start that a search can include.
 struct Feature {
@@ -115,7 +125,7 @@ fn search_ever_deeper(name: &str, mut plan: Plan, budget: Budget) -> Row {
     let Budget { deepen_below, max_states } = budget;
     let mut complete = None;
     let mut incomplete = String::new();
-    for (elections, commands) in DEPTHS {
+    for Depth { elections, commands } in DEPTHS {
         plan.limits = Limits { elections, commands, states: max_states, ..plan.limits };
         match plan.explore(&mut |_| {}).unwrap_or_else(|error| panic!("{name}: {error}")) {
             Outcome::Violation { problem, trace, .. } => {

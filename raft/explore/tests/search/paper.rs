@@ -29,7 +29,7 @@ pub struct Paper {
     bug: Bug,
     term: u32,
     vote: Option<usize>,
-    /// An entry's `command` has a bit for the server that it removes, and is 0 if it removes none.
+    /// An entry's `command` is [`CLIENT_COMMAND`], or the [`removal_of`] a server.
     log: Vec<Entry>,
     commit: usize,
     role: Role,
@@ -82,6 +82,14 @@ impl fmt::Display for Message {
     }
 }
 
+/// The command of every client. It has no bit set, so it removes no server.
+const CLIENT_COMMAND: u32 = 0;
+
+/// The command that removes `server` from the group. Each server has its own bit.
+fn removal_of(server: usize) -> u32 {
+    1 << server
+}
+
 /// Sends a message to the server with the given number.
 type Outbox<'a> = &'a mut dyn FnMut(usize, Message);
 
@@ -109,7 +117,7 @@ impl Paper {
             server.vote = Some(0);
         }
         group[0].role = Role::Leader { next: vec![1; servers], matched: vec![0; servers] };
-        group[0].log.push(Entry { term: 1, command: 1 << (servers - 1) });
+        group[0].log.push(Entry { term: 1, command: removal_of(servers - 1) });
         group
     }
 
@@ -130,7 +138,7 @@ impl Paper {
     /// The servers that no entry of the log has removed, whether or not it is committed.
     fn members(&self) -> Vec<usize> {
         let removed = self.log.iter().fold(0, |removed, entry| removed | entry.command);
-        (0..self.servers).filter(|server| removed & (1 << server) == 0).collect()
+        (0..self.servers).filter(|&server| removed & removal_of(server) == 0).collect()
     }
 
     fn peers(&self) -> impl Iterator<Item = usize> + use<> {
@@ -286,7 +294,7 @@ impl Server for Paper {
                 self.append_to_all(send);
             }
             Event::Own(Action::Propose) => {
-                self.log.push(Entry { term: self.term, command: 0 });
+                self.log.push(Entry { term: self.term, command: CLIENT_COMMAND });
                 self.append_to_all(send);
             }
             Event::Own(Action::Crash) => {
@@ -297,7 +305,7 @@ impl Server for Paper {
                 }
             }
             Event::Own(Action::Remove(server)) => {
-                self.log.push(Entry { term: self.term, command: 1 << server });
+                self.log.push(Entry { term: self.term, command: removal_of(server.into()) });
                 self.append_to_all(send);
             }
             Event::Own(Action::Snapshot | Action::Promote(_)) => {}
@@ -312,10 +320,10 @@ impl Server for Paper {
             Action::Heartbeat | Action::Propose => leads,
             Action::Snapshot | Action::Promote(_) => false,
             Action::Remove(server) => {
-                let is_settled = self.term_at(self.commit) == Some(self.term);
+                let has_committed_in_term = self.term_at(self.commit) == Some(self.term);
                 leads
                     && usize::from(server) != self.me
-                    && (is_settled || self.bug == Bug::RemovesTooEarly)
+                    && (has_committed_in_term || self.bug == Bug::RemovesTooEarly)
             }
             Action::Crash => true,
         }

@@ -7,25 +7,22 @@
 //! A message may reveal only state that is on the disk (Figure 2, "Updated on stable storage before
 //! responding to RPCs").
 //!
-//! # Request numbers
-//!
-//! A node numbers its requests, and each reply carries the number back. The search adjusts these
-//! numbers in one of two ways:
-//!
-//! - With only the rules of the paper, they are counted *by receiver*, which makes more states
-//!   equal.
-//! - With any other rules, they are counted *by epoch*. A new epoch begins when a server loses its
-//!   disk or restarts during the recovery. Each has its own range of numbers, so a reply to an
-//!   earlier epoch can be recognised and dropped.
+//! A server that has lost its disk must *recover* the log from a leader before it votes again. This
+//! file handles events; [`crashes`] has the saves and restarts, [`numbering`] the numbers that
+//! match replies to requests, and [`service`] the commands and snapshots.
 
-use raft_core::consensus::{
-    Effects, Event as CoreEvent, Node, Outgoing, Past, Recovery, RoleKind, Rules, Saved,
-};
+mod crashes;
+mod numbering;
+mod service;
+
+use raft_core::consensus::{Effects, Event as CoreEvent, Node, Outgoing, Past, RoleKind, Saved};
 use raft_core::messages::{Request, RequestVoteArgs, VoteKind};
 use raft_core::timing::Time;
-use raft_core::types::{Command, Index, LogPosition, ServerId, Term};
+use raft_core::types::{LogPosition, ServerId, Term};
 
-use crate::disk::{after_save, assert_saved, in_memory, torn_saves};
+pub(crate) use self::numbering::NUMBERS_PER_EPOCH;
+pub(crate) use self::service::command;
+use self::service::{command_number, decode_snapshot, encode_snapshot};
 use crate::lost_disk::{Loss, Stage};
 use crate::message::CoreMessage;
 use crate::server::{Entry, Event, Server, View};
@@ -33,11 +30,6 @@ use crate::{Action, Limitation, members};
 
 /// Longer than the longest election timeout, so that every timer of a follower has elapsed.
 const ELECTION_TICKS: u64 = 1_000;
-/// The first number for the requests of a step, before they are renumbered.
-const FIRST_PROVISIONAL_NUMBER: u64 = 1 << 32;
-/// In each epoch, a server continues with a new range of this many request numbers. It sends fewer
-/// requests than this in one epoch, so no number is reused.
-pub(crate) const NUMBERS_PER_EPOCH: u64 = 1 << 16;
 
 /// A server that runs `raft_core::consensus::Node`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -48,7 +40,8 @@ pub struct CoreServer {
     /// The content of the disk, if it differs from the state in memory. It must be equal again
     /// before a message leaves.
     disk: Option<Box<Saved>>,
-    /// Grows when it loses its disk, or crashes while it recovers.
+    /// Grows when the server loses its disk, or crashes while it recovers. A request's number
+    /// tells in which epoch it was sent.
     epoch: u64,
     /// The latest loss of its disk.
     loss: Option<Loss>,
@@ -58,12 +51,15 @@ pub struct CoreServer {
 /// What a search assumes about a server, besides the configuration of its node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Setting {
+    /// Whether this server can lose its disk at some point of the search.
     pub(crate) may_lose_disk: bool,
     /// Whether [`Action::Crash`] loses the disk.
     pub(crate) loses_disk_in_crash: bool,
-    /// This field and the next two are those of [`Plan`](crate::Plan).
+    /// Whether the node follows the rules for slow disks, as real servers do.
     pub(crate) slow_disks: bool,
+    /// Whether each heartbeat comes so late that the requests in flight have timed out.
     pub(crate) late_heartbeats: bool,
+    /// A known limitation of recovery whose runs are searched instead of being left out.
     pub(crate) includes: Option<Limitation>,
 }
 
@@ -122,9 +118,11 @@ impl CoreServer {
             Event::Receive(CoreMessage::Request { request, .. }) => Some(request),
             _ => None,
         };
-        if let Some(loss) = &mut self.loss
-            && !loss.begin_step(&self.node, request)
-        {
+        let is_searched = match &mut self.loss {
+            Some(loss) => loss.begin_step(&self.node, request),
+            None => true,
+        };
+        if !is_searched {
             return Vec::new();
         }
 
@@ -172,6 +170,7 @@ impl CoreServer {
 
     /// Translates an event of the search into one of the node, and lets the node handle it.
     fn step_node(&mut self, event: Event<&CoreMessage>, has_waited: bool) -> Effects {
+        // After each step, the node forgets how much time has passed, so its clock is at zero.
         let mut now = Time::ZERO;
         let event = match event {
             Event::Receive(CoreMessage::Request { request, .. }) => {
@@ -208,65 +207,6 @@ impl CoreServer {
         let epoch = self.epoch;
         self.node.step(now, event, &mut |low: u64, _high: u64| low + epoch)
     }
-}
-
-/// The disk, crashes, and the recovery from a lost disk.
-impl CoreServer {
-    /// The content of the disk.
-    fn disk(&self) -> Saved {
-        self.disk.as_deref().cloned().unwrap_or_else(|| in_memory(&self.node))
-    }
-
-    /// The server after a crash that leaves this content on its disk.
-    fn restarted(&self, disk: Saved) -> CoreServer {
-        let node = Node::restore(*self.node.config(), disk.clone(), Time::ZERO, &mut draw_lowest)
-            .unwrap_or_else(|error| panic!("a server cannot start from its disk: {error}"));
-        let disk = (disk != in_memory(&node)).then(|| Box::new(disk));
-
-        // Each recovery needs a nonce of its own.
-        let epoch = if node.past() == Past::Recovering { self.epoch + 1 } else { self.epoch };
-        let mut server = CoreServer {
-            disk,
-            epoch,
-            loss: self.loss,
-            ..CoreServer::with_setting(node, self.setting)
-        };
-        if self.numbers_by_epoch() {
-            server.node.renumber_requests(epoch * NUMBERS_PER_EPOCH, |_, number| number);
-        }
-        server
-    }
-
-    /// Carries out the save in `effects`, and checks that their messages reveal nothing unsaved.
-    /// Returns the restarted server for each point at which a crash can interrupt the save.
-    fn save(&mut self, disk_before: Saved, effects: &Effects) -> Vec<CoreServer> {
-        let disk = after_save(disk_before.clone(), effects.save, &self.node);
-        let partial_disks = torn_saves(disk_before, effects.save, &disk);
-        let mut crashed: Vec<_> =
-            partial_disks.into_iter().map(|disk| self.restarted(disk)).collect();
-
-        if let Some(Recovery::Ended { last }) = effects.recovery {
-            for server in &mut crashed {
-                server.allow_votes_if_recovered(last);
-            }
-            self.allow_votes_if_recovered(last);
-        }
-
-        let memory = in_memory(&self.node);
-        if !effects.messages.is_empty() || effects.reply.is_some() {
-            assert_saved(&disk, &memory, self.node.id());
-        }
-        self.disk = (disk != memory).then(|| Box::new(disk));
-        crashed
-    }
-
-    /// Allows this server to vote again if it has all of a recovery that ends at index `last`.
-    fn allow_votes_if_recovered(&mut self, last: Index) {
-        let has_recovered = self.node.past() == Past::Member && self.node.last().index >= last;
-        if has_recovered && let Some(loss) = &mut self.loss {
-            loss.stage = Stage::MayVote;
-        }
-    }
 
     /// Whether this request may begin or continue a recovery.
     fn may_recover_by(&self, request: &Request) -> bool {
@@ -274,41 +214,6 @@ impl CoreServer {
         (must_not_vote || self.node.past() == Past::Recovering)
             && matches!(request, Request::Append(_) | Request::Snapshot(_))
             && request.term() >= self.node.term()
-    }
-}
-
-/// Request numbers.
-impl CoreServer {
-    /// Whether requests are numbered by epoch, and not by receiver.
-    fn numbers_by_epoch(&self) -> bool {
-        self.node.config().rules != Rules::PAPER
-    }
-
-    /// Renumbers the requests of a step with a separate counter for each receiver, so that states
-    /// which differ only in the order of sending become equal.
-    fn renumber_by_receiver(&mut self, messages: &mut [Outgoing]) {
-        if self.numbers_by_epoch() {
-            return;
-        }
-
-        // Numbers below `FIRST_PROVISIONAL_NUMBER` belong to earlier steps, and are final.
-        let before = self.requests_sent.clone();
-        let numbers: Vec<(ServerId, u64)> =
-            messages.iter().map(|message| (message.to, message.sent.number())).collect();
-        let renumber = |to: ServerId, number: u64| {
-            if number < FIRST_PROVISIONAL_NUMBER {
-                return number;
-            }
-            let earlier =
-                numbers.iter().filter(|&&(receiver, other)| receiver == to && other < number);
-            before[to.get()] + earlier.count() as u64
-        };
-
-        for message in messages {
-            message.sent = message.sent.with_number(renumber(message.to, message.sent.number()));
-            self.requests_sent[message.to.get()] += 1;
-        }
-        self.node.renumber_requests(FIRST_PROVISIONAL_NUMBER, renumber);
     }
 }
 
@@ -434,40 +339,9 @@ impl Server for CoreServer {
         if self.setting.may_lose_disk {
             return Some(Vec::new());
         }
-        self.node.config().members?;
-        Some(self.node.members().voters.iter().map(ServerId::get).collect())
+        let members_can_change = self.node.config().members.is_some();
+        members_can_change.then(|| self.node.members().voters.iter().map(ServerId::get).collect())
     }
-}
-
-/// The command that clients propose at an index. It contains the index, so that an entry in the
-/// wrong position is noticed.
-pub(crate) fn command(index: u64) -> Command {
-    Command::from(index.to_string().as_str())
-}
-
-/// The number that stands for a command in a [`View`]. A client's command has only a few bytes,
-/// which are read as one number.
-fn command_number(command: &[u8]) -> u32 {
-    members::number(command)
-        .unwrap_or_else(|| command.iter().fold(0, |number, &byte| (number << 8) | u32::from(byte)))
-}
-
-/// A snapshot of the explored service, whose state is all applied entries. Each takes two `u32`.
-fn encode_snapshot(log: &[Entry]) -> Vec<u8> {
-    let numbers = log.iter().flat_map(|entry| [entry.term, entry.command]);
-    numbers.flat_map(u32::to_le_bytes).collect()
-}
-
-fn decode_snapshot(data: &[u8]) -> Vec<Entry> {
-    let number = |offset: usize| {
-        u32::from_le_bytes(
-            data[offset..offset + 4].try_into().expect("a snapshot has whole entries"),
-        )
-    };
-    (0..data.len())
-        .step_by(8)
-        .map(|offset| Entry { term: number(offset), command: number(offset + 4) })
-        .collect()
 }
 
 /// Stands in for the node's random numbers, which would otherwise multiply the states.

@@ -1,0 +1,114 @@
+//! Shrinks the model checker's search by merging states that differ only in their messages.
+//!
+//! A message is *quiet* if it leaves its receiver unchanged, and at most causes replies. For
+//! example, a server in term 3 just rejects a vote request of term 1. Without merging, each such
+//! message would double the number of states: one in which it has been answered, and one in which
+//! it has not. So after each step, the search *settles* the server that took it with every other:
+//!
+//! 1. Quiet messages are delivered immediately. That only adds replies to the network, which a run
+//!    may ignore, so every run from the old state is still possible from the new one.
+//! 2. A message that will stay quiet for ever is replaced by a canonical substitute
+//!    ([`Server::rest_of`]), because no later event depends on the difference.
+//!
+//! A [`CoreId`] stands for a server's own state, and a [`LocalId`] for that state together with the
+//! set of messages that the server has sent to each peer.
+
+use std::rc::Rc;
+
+use super::{
+    CoreId, EMPTY_SET, Envelope, Input, LocalId, Locals, Member, MessageId, MessageOrigin, SetId,
+};
+use crate::server::Server;
+
+impl<S: Server, const N: usize> Locals<S, N> {
+    /// Merges states that differ only in messages between two servers. Returns the local states
+    /// that replace those of `a` and `b`.
+    pub(crate) fn settle(&mut self, a: Member, b: Member) -> (LocalId, LocalId) {
+        let pair = (a.local, b.local);
+        if let Some(&settled) = self.settled.get(&pair) {
+            return settled;
+        }
+        let mut local_a = self.local(a.local);
+        let mut local_b = self.local(b.local);
+
+        // A reply may cause a further one, so repeat until neither set grows.
+        let mut a_to_b = local_a.sent[b.number];
+        let mut b_to_a = local_b.sent[a.number];
+        loop {
+            let before = (a_to_b, b_to_a);
+            b_to_a = self.with_quiet_replies(a_to_b, local_b.core, b_to_a, a.number);
+            a_to_b = self.with_quiet_replies(b_to_a, local_a.core, a_to_b, b.number);
+            if (a_to_b, b_to_a) == before {
+                break;
+            }
+        }
+
+        local_a.sent[b.number] = self.with_substitutes(a_to_b, local_b.core, a.number);
+        local_b.sent[a.number] = self.with_substitutes(b_to_a, local_a.core, b.number);
+        let settled = (self.intern_local(local_a), self.intern_local(local_b));
+        self.settled.insert(pair, settled);
+        settled
+    }
+
+    /// The replies to a message from `sender`, if the message does not change its receiver.
+    pub(crate) fn quiet_replies(
+        &mut self,
+        receiver: CoreId,
+        message: MessageId,
+        sender: usize,
+    ) -> Option<Rc<[Envelope]>> {
+        // If the message causes a violation, leave it as a step for the search to report.
+        let effect = self.effect(receiver, Input::Received(message)).ok()?;
+        let is_unchanged = effect.core == receiver && effect.torn.is_empty();
+        let only_replies = effect.sent.iter().all(|sent| usize::from(sent.to) == sender);
+        (is_unchanged && only_replies).then_some(effect.sent)
+    }
+
+    /// Returns `sent` plus the server's replies to those messages in `incoming` that do not change
+    /// its state.
+    fn with_quiet_replies(
+        &mut self,
+        incoming: SetId,
+        core: CoreId,
+        mut sent: SetId,
+        sender: usize,
+    ) -> SetId {
+        for &id in Rc::clone(self.sets.shared(incoming)).iter() {
+            let Some(replies) = self.quiet_replies(core, id, sender) else { continue };
+            for reply in replies.iter() {
+                sent = self.with_message(sent, reply.message);
+            }
+        }
+        sent
+    }
+
+    /// Keeps the messages of a set that can still change their receiver, and replaces the others
+    /// with their substitutes.
+    fn with_substitutes(&mut self, set: SetId, receiver: CoreId, sender: usize) -> SetId {
+        let mut reduced = EMPTY_SET;
+        for &id in Rc::clone(self.sets.shared(set)).iter() {
+            let stays_quiet = self.cores.get(receiver).is_done_with(self.messages.get(id))
+                && self.quiet_replies(receiver, id, sender).is_some();
+            let kept = if stays_quiet { self.substitute_for(receiver, id) } else { Some(id) };
+            if let Some(kept) = kept {
+                reduced = self.with_message(reduced, kept);
+            }
+        }
+        reduced
+    }
+
+    /// [`Server::rest_of`], in terms of ids.
+    pub(crate) fn substitute_for(
+        &mut self,
+        receiver: CoreId,
+        message: MessageId,
+    ) -> Option<MessageId> {
+        let substitute = self.cores.get(receiver).rest_of(self.messages.get(message))?;
+        Some(
+            self.intern_message(
+                substitute,
+                MessageOrigin::Substitute { receiver, original: message },
+            ),
+        )
+    }
+}
