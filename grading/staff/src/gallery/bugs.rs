@@ -85,16 +85,19 @@ pub fn read(folder: &Path) -> Result<Vec<Bug>> {
     let mut bugs: Vec<Bug> = Vec::new();
     for path in files {
         let text = std::fs::read_to_string(&path)?;
-        let name =
-            [folder, &path].map(|path| path.file_stem().unwrap_or_default().display().to_string());
+        let file = format!("{}/{}", stem(folder), stem(&path));
         for bug in parse(&text).with_context(|| path.display().to_string())? {
             if bugs.iter().any(|other| other.id == bug.id) {
                 bail!("{}: {} is defined twice", path.display(), bug.id);
             }
-            bugs.push(Bug { file: name.join("/"), ..bug });
+            bugs.push(Bug { file: file.clone(), ..bug });
         }
     }
     Ok(bugs)
+}
+
+fn stem(path: &Path) -> String {
+    path.file_stem().unwrap_or_default().display().to_string()
 }
 
 /// Reads the text of one file.
@@ -108,21 +111,14 @@ fn bug_from_entry(entry: Entry) -> Result<Bug> {
         let found = properties.iter().find(|(known, _)| known == name);
         found.map(|(_, value)| value.clone()).unwrap_or_default()
     };
-    let list = |name: &str, separator: char| -> Vec<String> {
-        let value = value(name);
-        value
-            .split(separator)
-            .map(str::trim)
-            .filter(|item| !item.is_empty())
-            .map(Into::into)
-            .collect()
-    };
-    if let Some((name, _)) = properties.iter().find(|(name, _)| !PROPERTIES.contains(&&**name)) {
+    if let Some((name, _)) =
+        properties.iter().find(|(name, _)| !PROPERTIES.contains(&name.as_str()))
+    {
         bail!("{id}: there is no property `{name}`");
     }
 
     let bug = Bug {
-        kind: match &*word {
+        kind: match word.as_str() {
             "bug" => Kind::Bug,
             "harmless" => Kind::Harmless,
             _ => Kind::Switch,
@@ -130,8 +126,8 @@ fn bug_from_entry(entry: Entry) -> Result<Bug> {
         file: String::new(),
         believed: value("believed"),
         breaks: value("breaks"),
-        caught_by: list("caught by", '|'),
-        tests: list("tests", ','),
+        caught_by: split_list(&value("caught by"), '|'),
+        tests: split_list(&value("tests"), ','),
         part: value("part"),
         id,
         edits,
@@ -146,21 +142,44 @@ fn bug_from_entry(entry: Entry) -> Result<Bug> {
     Ok(bug)
 }
 
+/// The items of a list such as `raft, rsm`.
+fn split_list(list: &str, separator: char) -> Vec<String> {
+    list.split(separator).map(str::trim).filter(|item| !item.is_empty()).map(Into::into).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_file_is_a_list_of_bugs() {
-        let text = "# comment\nbug a\n believed: x\n breaks: y: z\n caught by: one | two\n tests: \
-                    raft, rsm\n file: f.rs\n - old\n - text\n + new\n - more\n +\nswitch b\n file: \
-                    g.rs\n - c\n +d\n";
+        let text = "\
+# comment
+bug a
+ believed: x
+ breaks: y: z
+ caught by: one | two
+ tests: raft, rsm
+ file: f.rs
+ - old
+ - text
+ + new
+ - more
+ +
+switch b
+ file: g.rs
+ - c
+ +d
+";
         let bugs = parse(text).unwrap();
         assert_eq!(bugs.len(), 2);
         assert_eq!((bugs[0].breaks.as_str(), bugs[0].caught_by.len()), ("y: z", 2));
         let olds: Vec<&str> = bugs[0].edits.iter().map(|edit| edit.old.as_str()).collect();
         assert_eq!(olds, ["old\ntext\n", "more\n"]);
+    }
 
+    #[test]
+    fn incomplete_and_malformed_bugs_are_rejected() {
         assert!(parse("bug a\n").is_err(), "a bug without parts");
         let problem = format!("{:#}", parse("bug a\nwhat\n").unwrap_err());
         assert!(problem.contains("line 2"), "{problem}");

@@ -1,16 +1,29 @@
-//! Compares what a report says about a Raft server with that server's real state.
+//! Checks that what a failure report says about a Raft server is true, for `lab gallery --audit`.
 //!
-//! The check reads the text that the student reads, so it also covers the steps that tests write
-//! themselves. Each phrase of [`PHRASES`] that occurs in a sentence is a *claim*. It holds if the
-//! server had, at the phrase's moment, one state that agrees with all of its `$fields`.
+//! A report tells a *story*: the *steps* that led to the failure, each a sentence with a time. The
+//! check reads the text that the student reads, so it also covers the steps that tests write
+//! themselves. Each phrase of [`PHRASES`] that occurs in a sentence is a *claim*:
+//!
+//! ```text
+//!   sentence   S0 becomes leader of T2, with the votes of …
+//!   phrase     $server becomes $role of T$term
+//!   claim      at the time of this step, S0 had the role `leader` and the term 2
+//! ```
+//!
+//! [`parse`] finds the claims, and [`verify`] compares them with the servers' recorded states.
 //!
 //! All other text is skipped, so rewording a sentence would switch off its check. The test in
 //! `claims/wording.rs` prevents that: it fails if the code no longer writes one of the phrases.
 
+mod parse;
+mod verify;
 #[cfg(test)]
 mod wording;
 
-use view::audit::{RealState, Sentence, Statements};
+use view::audit::{Sentence, Statements};
+
+use parse::{find_claims, split_words};
+use verify::Verifier;
 
 /// The moment that a phrase is about.
 #[derive(Clone, Copy)]
@@ -40,8 +53,9 @@ enum At {
 /// - A phrase is about the last `$server` that a phrase of the sentence has named, or else about
 ///   the step's node.
 /// - `| field=value` adds a field that the words only imply.
-/// - [`Topic::agrees`] defines the fields. `$other` is a number that is not checked.
+/// - [`parse::Field`] says what each `$field` means.
 const PHRASES: &[(At, &str)] = &[
+    // The role and the term.
     (At::Later, "meanwhile $server becomes a $role in T$term"),
     (At::End, "at the end $server still acts as $role of T$term"),
     (At::Step, "$server becomes $role of T$term"),
@@ -111,221 +125,66 @@ const PHRASES: &[(At, &str)] = &[
 
 const ROLES: [&str; 4] = ["follower", "pre-candidate", "candidate", "leader"];
 
-/// The length of [`At::Start`].
-const START_NS: u64 = 10_000_000;
+/// The result of checking one report.
+#[derive(Default)]
+pub struct CheckedClaims {
+    /// How many claims could be checked.
+    pub count: usize,
+    /// A line for the user about each claim that is false.
+    pub false_claims: Vec<String>,
+}
 
-/// Checks all sentences. Returns the number of their claims, and a line for each false one.
-pub fn check(run: &Statements) -> (usize, Vec<String>) {
-    let mut count = 0;
-    let mut false_claims = Vec::new();
+/// Checks the claims in all sentences of a run's report.
+pub fn check(run: &Statements) -> CheckedClaims {
+    let mut checked = CheckedClaims::default();
     for sentence in &run.sentences {
-        let words = split_words(&sentence.text);
-        let mut topic = Topic { run, server: &sentence.node, entry_index: 0, entry_term: 0 };
+        let Sentence { t: time, text, .. } = sentence;
+        let words = split_words(text);
+        let mut verifier = Verifier::new(run, sentence);
 
-        let mut rest = &words[..];
-        while !rest.is_empty() {
-            let found = PHRASES.iter().find_map(|&(at, phrase)| topic.read_claim(at, phrase, rest));
-            let Some(claim) = found else {
-                rest = &rest[1..];
-                continue;
-            };
-            if let Some(holds) = topic.holds(sentence, &claim) {
-                count += 1;
-                if !holds {
-                    let quote = rest[..claim.word_count].join(" ");
-                    let Sentence { t, text, .. } = sentence;
-                    false_claims.push(format!("\"{quote}\" at {t} ns in: {text}"));
-                }
-            }
-            rest = &rest[claim.word_count..];
-        }
-    }
-    (count, false_claims)
-}
-
-/// The words of a sentence, without punctuation.
-fn split_words(text: &str) -> Vec<&str> {
-    let is_gap = |letter: char| !letter.is_alphanumeric() && !matches!(letter, '-' | '.');
-    let mut words = Vec::new();
-    for clause in text.split(';') {
-        let clause_words = clause.split(is_gap).filter(|word| !word.is_empty());
-        words.extend(clause_words.map(|word| word.trim_end_matches('.')));
-        // An empty word takes the place of the semicolon, so that no phrase spans one.
-        words.push("");
-    }
-    words
-}
-
-/// A phrase that occurs in a sentence.
-struct Claim<'a> {
-    at: At,
-    word_count: usize,
-    /// The names of the phrase's fields, with their values in the sentence.
-    fields: Vec<(&'static str, &'a str)>,
-}
-
-/// A period of the run, in nanoseconds. It includes both ends.
-#[derive(Clone, Copy)]
-struct Period {
-    from: u64,
-    to: u64,
-}
-
-impl At {
-    /// The period that this means for a sentence, or `None` if that has no such RPC.
-    fn period(self, sentence: &Sentence) -> Option<Period> {
-        let Sentence { t: step, end, .. } = *sentence;
-        let [sent, arrived, ended] = sentence.call.as_ref().map_or([None; 3], |(_, times)| *times);
-        let instant = |time| Period { from: time, to: time };
-        Some(match self {
-            At::Step => instant(step),
-            At::Start => Period { from: step, to: step + START_NS },
-            At::Earlier => Period { from: 0, to: step },
-            At::Later => Period { from: step, to: end },
-            At::End => instant(end),
-            At::Sent => instant(sent?),
-            At::Arrived => instant(arrived.or(sent)?),
-            At::Ended => instant(ended?),
-        })
-    }
-}
-
-/// What a sentence has been about so far.
-struct Topic<'a> {
-    run: &'a Statements,
-    /// A node, or its name in reports.
-    server: &'a str,
-    /// The log entry that was mentioned last.
-    entry_index: u64,
-    entry_term: u64,
-}
-
-impl<'a> Topic<'a> {
-    /// The claim that `words` make, if they begin with `phrase`.
-    fn read_claim(&self, at: At, phrase: &'static str, words: &[&'a str]) -> Option<Claim<'a>> {
-        let (phrase, implied) = phrase.split_once(" | ").unwrap_or((phrase, ""));
-        let mut fields = Vec::from_iter(implied.split_once('='));
-
-        let mut rest = words.iter();
-        for part in phrase.split(' ') {
-            let (prefix, field) = part.split_once('$').unwrap_or((part, ""));
-            let value = rest.next()?.strip_prefix(prefix)?;
-            let fits = match field {
-                "" => value.is_empty(),
-                "server" => self.server_named(value).is_some(),
-                "role" => ROLES.contains(&value),
-                _ => value.parse::<u64>().is_ok(),
-            };
-            if !fits {
-                return None;
-            }
-            fields.push((field, value));
-        }
-        Some(Claim { at, word_count: words.len() - rest.len(), fields })
-    }
-
-    /// The group and the node of a server.
-    fn server_named(&self, name: &str) -> Option<&'a (u64, String)> {
-        let servers = &self.run.servers;
-        servers.get(name).or_else(|| servers.values().find(|(_, node)| node == name))
-    }
-
-    /// The states that a node had during a period, including the one in which it began.
-    fn states(&self, node: &str, period: Period) -> impl Iterator<Item = &'a RealState> {
-        let all = self.run.states.get(node).map_or(&[][..], Vec::as_slice);
-        let first = all.partition_point(|(time, _)| *time < period.from).saturating_sub(1);
-        all[first..].iter().take_while(move |(time, _)| *time <= period.to).map(|(_, state)| state)
-    }
-
-    /// Whether a claim holds. `None` if it is about no server whose states were recorded.
-    /// Whatever the claim mentions becomes the topic.
-    fn holds(&mut self, sentence: &'a Sentence, claim: &Claim<'a>) -> Option<bool> {
-        for &(field, value) in &claim.fields {
-            match field {
-                "server" => self.server = value,
-                "index" | "committed" => self.entry_index = value.parse().ok()?,
-                "entry" | "lacks" => self.entry_term = value.parse().ok()?,
-                _ => {}
+        for claim in find_claims(&words, run) {
+            verifier.follow_topic(&claim);
+            let Some(holds) = verifier.holds(&claim) else { continue };
+            checked.count += 1;
+            if !holds {
+                let quote = claim.words.join(" ");
+                checked.false_claims.push(format!("\"{quote}\" at {time} ns in: {text}"));
             }
         }
-
-        let period = claim.at.period(sentence)?;
-        let server = match (claim.at, &sentence.call) {
-            (At::Sent | At::Ended, Some((sender, _))) => sender,
-            _ => self.server,
-        };
-        let (group, node) = self.server_named(server)?;
-        if !self.run.states.contains_key(node) {
-            return None;
-        }
-
-        Some(self.states(node, period).any(|state| {
-            claim
-                .fields
-                .iter()
-                .all(|&(field, value)| self.agrees(state, field, value, *group, period))
-        }))
     }
+    checked
+}
 
-    /// Whether a state of a server in `group` has the value that is claimed for a field.
-    fn agrees(
-        &self,
-        state: &RealState,
-        field: &str,
-        value: &str,
-        group: u64,
-        period: Period,
-    ) -> bool {
-        let number: u64 = value.parse().unwrap_or_default();
-        let base = state.log.first().copied().unwrap_or_default();
-        let last = state.log.last().copied().unwrap_or_default();
-        match field {
-            "role" => state.role == value,
-            "term" => state.term == number,
-            "last" => last.index == number,
-            "last_term" => last.term == number,
-            "commit" => state.commit == number,
-            "committed" => state.commit >= number,
-            "base" => base.index == number,
-            "snapshot" => u64::from(state.has_snapshot) == number,
-            "entry" => self.has_entry(state),
-            "lacks" => !self.has_entry(state),
-            "copies" => self.may_have_copies(number as usize, group, period),
-            // Plain words and `$other` claim nothing. `$server` and `$index` only set the topic.
-            _ => true,
-        }
-    }
+/// A Raft server of the run.
+struct Server<'a> {
+    group: u64,
+    /// The name of its simulated machine, such as `server-0-1`.
+    node: &'a str,
+}
 
-    /// Whether a log has the topic's entry. `state.log` lists the snapshot's last entry, and then
-    /// the last entry of each term.
-    fn has_entry(&self, state: &RealState) -> bool {
-        match state.log.iter().position(|last| self.entry_index <= last.index) {
-            // The index is beyond the log, or within the snapshot.
-            None | Some(0) => false,
-            Some(position) => state.log[position].term == self.entry_term,
-        }
-    }
-
-    /// Whether `count` servers of a group have the topic's entry. A server that gets the entry at
-    /// this very instant may count or not.
-    fn may_have_copies(&self, count: usize, group: u64, period: Period) -> bool {
-        let has_entry = |state| self.has_entry(state);
-        let servers = self.run.servers.values().filter(|(own_group, _)| *own_group == group);
-        let possible = servers.filter(|(_, node)| self.states(node, period).any(has_entry));
-        let certain = possible.clone().filter(|(_, node)| self.states(node, period).all(has_entry));
-        (certain.count()..=possible.count()).contains(&count)
-    }
+/// Finds a server by its name in reports, such as `S1`, or by that of its node.
+fn find_server<'a>(run: &'a Statements, name: &str) -> Option<Server<'a>> {
+    let by_node = || run.servers.values().find(|(_, node)| node == name);
+    let (group, node) = run.servers.get(name).or_else(by_node)?;
+    Some(Server { group: *group, node })
 }
 
 #[cfg(test)]
 mod tests {
     use labrt::events::raft::Position;
+    use view::audit::RealState;
 
     use super::*;
 
-    #[test]
-    fn a_claim_must_agree_with_the_state_at_its_moment() {
-        // From time 5 on, S0 leads with entries 1 and 2. S1 has a snapshot of them, and 3 and 4.
+    /// From this time on, S0 leads with the entries 1 and 2. S1 has stopped, with a snapshot of
+    /// these and the entries 3 and 4.
+    const ELECTED_AT: u64 = 5;
+    const LATER: u64 = 9;
+
+    const COMMIT: &str = "S0 commits entry 2 of T2 as leader in T2";
+
+    /// Checks a report with one step of S0, and says how many of its claims are false.
+    fn check_step(time: u64, text: &str) -> String {
         let mut run = Statements::default();
         for (name, role, base, terms) in [("S0", "leader", 0, [1, 2]), ("S1", "stopped", 2, [2, 2])]
         {
@@ -333,25 +192,38 @@ mod tests {
                 RealState { term: 2, role: role.into(), commit: 2, ..Default::default() };
             state.set_log(Position { index: base, term: base }, terms.into_iter());
             run.servers.insert(name.into(), (0, name.into()));
-            run.states.insert(name.into(), vec![(0, RealState::default()), (5, state)]);
+            run.states.insert(name.into(), vec![(0, RealState::default()), (ELECTED_AT, state)]);
         }
 
-        let commit = "S0 commits entry 2 of T2 as leader in T2";
-        for (t, text, claims, false_claims) in [
-            (9, "S0 becomes leader of T2; its log ends with entry 2 of T2", 2, 0),
-            (9, "S0 becomes leader of T2 with an empty log", 2, 1),
-            (9, "it has got nothing from S0; in T3 it has not asked S1", 0, 0),
-            (4, commit, 1, 1),
-            (9, &format!("{commit}, when 1 of 2 servers have it (S0)"), 2, 0),
-            (9, &format!("{commit}, when 2 of 2 servers have it (S0, S1)"), 2, 1),
-            (9, "S1 follower T2, has entry 3 of T2, has entry 2 of T2", 3, 2),
-            (9, "it panics; S0 has saved a snapshot", 1, 1),
+        let step = Sentence { t: time, text: text.into(), node: "S0".into(), ..Default::default() };
+        run.sentences = [step].into();
+        let CheckedClaims { count, false_claims } = check(&run);
+        format!("{} of {count} false", false_claims.len())
+    }
+
+    #[test]
+    fn a_claim_must_agree_with_the_state_at_its_moment() {
+        for (text, expected) in [
+            ("S0 becomes leader of T2; its log ends with entry 2 of T2", "0 of 2 false"),
+            ("S0 becomes leader of T2 with an empty log", "1 of 2 false"),
+            ("S1 follower T2, has entry 3 of T2, has entry 2 of T2", "2 of 3 false"),
+            ("it panics; S0 has saved a snapshot", "1 of 1 false"),
         ] {
-            let sentence =
-                Sentence { t, text: text.into(), node: "S0".into(), ..Default::default() };
-            run.sentences = [sentence].into();
-            let (count, lines) = check(&run);
-            assert_eq!((count, lines.len()), (claims, false_claims), "{text}: {lines:?}");
+            assert_eq!(check_step(LATER, text), expected, "{text}");
         }
+        assert_eq!(check_step(ELECTED_AT - 1, COMMIT), "1 of 1 false");
+    }
+
+    #[test]
+    fn no_phrase_spans_a_semicolon() {
+        let text = "it has got nothing from S0; in T3 it has not asked S1";
+        assert_eq!(check_step(LATER, text), "0 of 0 false");
+    }
+
+    #[test]
+    fn an_entry_in_a_snapshot_is_not_counted_as_a_copy() {
+        let commit_when = |copies: &str| check_step(LATER, &format!("{COMMIT}, when {copies}"));
+        assert_eq!(commit_when("1 of 2 servers have it (S0)"), "0 of 2 false");
+        assert_eq!(commit_when("2 of 2 servers have it (S0, S1)"), "1 of 2 false");
     }
 }

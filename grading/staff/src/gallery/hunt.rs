@@ -7,30 +7,26 @@
 //! The build contains all bugs, each behind a numbered *switch*. A *story* is the part of a failure
 //! report that lists the steps which led to the failure.
 
-use std::collections::BTreeSet;
+mod suite;
+
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use lab::binaries::Test;
 use lab::drive::{End, Interrupts, Listener, Outcome, Plan, drive};
-use lab::parts::PARTS;
 
+use super::Bug;
 use super::accusations::Story;
-use super::run::{Failure, Run, Runs, Variable, failure_of, paper_rules};
+use super::run::{Failure, Run, Variable, failure_of};
 use super::table::{Caught, Row};
-use super::{Bug, Raft, VARIABLE};
+use suite::Round;
+pub use suite::Suite;
 
-/// A test is quick if a run takes at most this many CPU seconds.
-const QUICK_S: f64 = 0.1;
-/// Tests that need more CPU seconds for a run are left out, because they would leave no time
-/// for the others.
-const MAX_RUN_S: f64 = 1.0;
 /// Each pass over the tests goes this many times as far in the seeds as the one before.
 const SEED_GROWTH: u64 = 3;
 
-/// How long a run may be silent, with a bug and without one.
+/// A run that is silent for this long has failed.
 const HUNT_TIMEOUT: Duration = Duration::from_secs(20);
-const MEASURE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What the search for one bug may use.
 pub struct Budget {
@@ -51,20 +47,24 @@ pub fn hunt(
     // A failing run has to be repeated to get its story, and to look inside a Raft of the course
     // track. Bugs in our own Raft need neither.
     let is_in_own_raft = bug.file == "gallery/raft" || bug.file == "gallery/raft-core";
-    let mut search =
-        Search { max_cpu_s: budget.cpu_s as f64, repeats: !is_in_own_raft, ..Search::default() };
+    let mut search = Search {
+        max_cpu_s: budget.cpu_s as f64,
+        wants_full_report: !is_in_own_raft,
+        ..Search::default()
+    };
 
     // All tests first run with a few seeds, so that "seed n" in the table is the first seed that
     // catches the bug. The passes cover the seeds 1..2, 2..6, 6..18, and so on.
     let mut pass = 1..2;
     while pass.start <= budget.seeds && !search.is_enough() {
+        let seeds = (pass.start, pass.end.min(budget.seeds + 1));
         for Round { tests, variables } in &rounds {
             if tests.is_empty() || search.is_enough() {
                 continue;
             }
             let plan = Plan {
                 tests,
-                seeds: (pass.start, pass.end.min(budget.seeds + 1)),
+                seeds,
                 jobs: budget.jobs,
                 patience: HUNT_TIMEOUT,
                 variables: variables.clone(),
@@ -84,145 +84,21 @@ pub fn hunt(
     Ok(Some(Row { bug: bug.clone(), caught, seeds, cpu_s, accusation }))
 }
 
-/// Tests that run together, in the same environment.
-struct Round {
-    tests: Vec<Test>,
-    variables: Vec<Variable>,
-}
-
-#[derive(Clone)]
-struct TimedTest {
-    test: Test,
-    /// The CPU seconds of one run without a bug.
-    cpu_s: f64,
-}
-
-impl TimedTest {
-    /// The position of its part among the labs. A test without a part comes last.
-    fn part_index(&self) -> usize {
-        PARTS.iter().position(|part| self.test.name().ends_with(part.filter)).unwrap_or(PARTS.len())
-    }
-}
-
-/// Tests in the order in which a learner meets their parts, and within a part by their cost.
-#[derive(Default)]
-pub struct Suite {
-    tests: Vec<TimedTest>,
-    /// The paths of tests of our Raft that pass with the rules of the paper alone.
-    passing_with_paper_rules: BTreeSet<String>,
-    /// Tests that fail without any bug, with their failure. They are left out, because they would
-    /// prove nothing.
-    pub broken: Vec<String>,
-}
-
-impl Suite {
-    /// Takes the tests as they are, and treats all of them as quick.
-    pub fn unmeasured(tests: Vec<Test>) -> Suite {
-        let tests = tests.into_iter().map(|test| TimedTest { test, cpu_s: 0.0 }).collect();
-        Suite { tests, ..Suite::default() }
-    }
-
-    /// Runs each test once without a bug, and those of our Raft also with the rules of the paper:
-    /// the course's Raft has only those rules. `None` if the user has interrupted.
-    pub fn measure(
-        tests: &[Test],
-        raft: Raft,
-        jobs: usize,
-        interrupts: &Interrupts,
-    ) -> Result<Option<Suite>> {
-        let mut suite = Suite::default();
-        let Some(runs) = run_once(tests, Vec::new(), jobs, interrupts)? else { return Ok(None) };
-        for (test, Run { cpu_s, failure }) in runs.finished {
-            if let Some(Failure { what, .. }) = failure {
-                suite.broken.push(format!("{} fails without any bug: {what}", test.name()));
-            } else if cpu_s <= MAX_RUN_S {
-                suite.tests.push(TimedTest { test, cpu_s });
-            }
-        }
-        suite
-            .tests
-            .sort_by(|a, b| a.part_index().cmp(&b.part_index()).then(a.cpu_s.total_cmp(&b.cpu_s)));
-
-        let is_ours = |test: &&Test| raft == Raft::Own && test.package == "raft";
-        let ours: Vec<Test> = tests.iter().filter(is_ours).cloned().collect();
-        let Some(runs) = run_once(&ours, vec![paper_rules()], jobs, interrupts)? else {
-            return Ok(None);
-        };
-        let passed = runs.finished.into_iter().filter(|(_, run)| run.failure.is_none());
-        suite.passing_with_paper_rules = passed.map(|(test, _)| test.path).collect();
-        Ok(Some(suite))
-    }
-
-    /// Only the tests with this name.
-    pub fn only(&self, name: &str) -> Suite {
-        Suite {
-            tests: self.tests.iter().filter(|timed| timed.test.name() == name).cloned().collect(),
-            passing_with_paper_rules: self.passing_with_paper_rules.clone(),
-            broken: Vec::new(),
-        }
-    }
-
-    /// The quick tests for a bug, and then the slow ones. Both are repeated with the rules of the
-    /// paper alone, because pre-vote and check-quorum hide mistakes in the rules of elections.
-    fn rounds(&self, bug: &Bug, switches: &[usize]) -> Result<Vec<Round>> {
-        let part = PARTS.iter().find(|part| part.name == bug.part);
-        if part.is_none() && !bug.part.is_empty() {
-            bail!("{}: there is no part {}", bug.id, bug.part);
-        }
-        let (quick, slow): (Vec<_>, Vec<_>) = self
-            .tests
-            .iter()
-            .filter(|timed| bug.tests.contains(&timed.test.package))
-            .filter(|timed| part.is_none_or(|part| timed.test.name().contains(part.filter)))
-            .partition(|timed| timed.cpu_s <= QUICK_S);
-
-        let switches: Vec<String> = switches.iter().map(usize::to_string).collect();
-        let switches = (VARIABLE, switches.join(","));
-        let mut rounds = Vec::new();
-        for group in [quick, slow] {
-            let mut tests: Vec<Test> = group.iter().map(|timed| timed.test.clone()).collect();
-            rounds.push(Round { tests: tests.clone(), variables: vec![switches.clone()] });
-            tests.retain(|test| self.passing_with_paper_rules.contains(&test.path));
-            rounds.push(Round { tests, variables: vec![switches.clone(), paper_rules()] });
-        }
-        Ok(rounds)
-    }
-}
-
-/// Runs each test under seed 1. A test that takes no seeds reports no run. `None` if the user has
-/// interrupted.
-fn run_once(
-    tests: &[Test],
-    variables: Vec<Variable>,
-    jobs: usize,
-    interrupts: &Interrupts,
-) -> Result<Option<Runs>> {
-    let plan = Plan {
-        tests,
-        seeds: (1, 2),
-        jobs,
-        patience: MEASURE_TIMEOUT,
-        variables,
-        ..Plan::default()
-    };
-    let mut runs = Runs::default();
-    if !tests.is_empty() && drive(&plan, interrupts, &mut runs)? == End::Interrupted {
-        return Ok(None);
-    }
-    Ok(Some(runs))
-}
-
 /// Waits for a run that does not pass, or until the CPU time is used up.
 #[derive(Default)]
 struct Search {
     max_cpu_s: f64,
-    /// Whether the failing run is repeated for its full report, whatever the kind of failure.
-    repeats: bool,
-    story: Option<Story>,
-    cpu_s: f64,
-    caught: Option<Caught>,
-    /// The environment variables of the runs.
+    /// Whether every failing run is repeated for its full report, and not only one that times out.
+    wants_full_report: bool,
+    /// The environment variables of the current round.
     variables: Vec<Variable>,
+
+    /// The CPU time of all runs so far.
+    cpu_s: f64,
+    /// The first run that has failed.
+    caught: Option<Caught>,
+    /// The story of that run, if it was repeated and has one.
+    story: Option<Story>,
 }
 
 impl Search {
@@ -232,6 +108,7 @@ impl Search {
         let mut command = test.command();
         command.envs(self.variables.iter().cloned()).env("LAB_SEED", caught.seed.to_string());
         let Ok(Some(failed)) = failure_of(command) else { return };
+        // The first line names the run, up to a closing parenthesis, and then the failure.
         let Some((_, what)) = failed.report.first().and_then(|line| line.split_once("): ")) else {
             return;
         };
@@ -253,7 +130,7 @@ impl Listener for Search {
             && let Some(Failure { kind, what, hints }) = run.failure
         {
             let mut caught = Caught { seed, test: test.name().to_owned(), kind, what, hints };
-            if self.repeats || caught.kind == "time limit" {
+            if self.wants_full_report || caught.kind == "time limit" {
                 self.read_full_report(test, &mut caught);
             }
             self.caught = Some(caught);

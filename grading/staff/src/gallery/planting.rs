@@ -95,19 +95,26 @@ pub fn plant_with_profile(
         return Ok(None);
     }
 
-    let mark = raft.folder().trim_start_matches("maintenance/").replace('/', "-");
-    let copy = root.join("target").join(&mark);
-    // Unchanged files keep their modification time, so cargo builds only the changed ones.
-    handout::write(&raft.planted_files(root, &bugs)?, &copy)?;
-    mark_versions(&copy, &mark)?;
-
+    let copy = write_copy(root, raft, &bugs)?;
     let packages: BTreeSet<String> =
         chosen.iter().flat_map(|&number| bugs[number].tests.clone()).collect();
     let selection = Selection::Packages(packages.into_iter().collect());
     let built = selection.build_labs_with(profile, &copy, &root.join("target"))?;
-    let mut tests = selection.tests(&built.binaries, None, true)?;
+    let for_sweep = true;
+    let mut tests = selection.tests(&built.binaries, None, for_sweep)?;
     tests.retain(|test| !measures_limit(test));
     Ok(Some(Planted { bugs, chosen, tests }))
+}
+
+/// Writes the workspace with all bugs to a folder in `target`, and returns that folder.
+fn write_copy(root: &Path, raft: Raft, bugs: &[Bug]) -> Result<PathBuf> {
+    let name = raft.folder().trim_start_matches("maintenance/").replace('/', "-");
+    let copy = root.join("target").join(&name);
+    // Unchanged files keep their modification time, so cargo builds only the changed ones.
+    handout::write(&raft.planted_files(root, bugs)?, &copy)?;
+    // With equal version numbers, cargo would mistake the copy's build for the original's.
+    mark_versions(&copy, &name)?;
+    Ok(copy)
 }
 
 /// The text files of the workspace, by their paths.

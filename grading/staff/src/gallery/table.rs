@@ -3,9 +3,17 @@
 //!
 //! A [`Row`] is a result of this run, and a [`Record`] is a line of score.tsv. Besides bugs, the
 //! gallery has *harmless variants*: changes that keep the code correct, and must pass the tests.
+//!
+//! The file has these columns, separated by tabs:
+//!
+//! ```text
+//! bugs of            name           result   test             cause named   broken rule
+//! gallery/raft       votes-twice    seed 2   re_election_3a   yes           one vote in a term
+//! gallery/harmless   small-batches  passes
+//! ```
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 
 use anyhow::{Context as _, Result};
 
@@ -14,8 +22,7 @@ use super::bugs::{Bug, Kind};
 /// The line of the page that precedes the summary.
 const MARKER: &str = "<!-- Written by `make gallery WRITE=yes`. -->";
 
-/// The columns of the file. A harmless variant should have the result "passes", any other line
-/// should begin with "seed".
+/// The first line of score.tsv.
 const COLUMNS: &str = "bugs of\tname\tresult\ttest\tfirst line names rule or cause\tbroken rule";
 
 /// The run that has caught a bug.
@@ -23,6 +30,7 @@ const COLUMNS: &str = "bugs of\tname\tresult\ttest\tfirst line names rule or cau
 pub struct Caught {
     pub seed: u64,
     pub test: String,
+    /// The kind of failure, for example `time limit`.
     pub kind: String,
     /// First line of its report.
     pub what: String,
@@ -37,7 +45,7 @@ pub struct Row {
     /// The last seed that was begun.
     pub seeds: u64,
     pub cpu_s: f64,
-    /// What the story of the failure says against a part that the bug has not changed.
+    /// The line of the failure report that blames code which the bug has not changed, if any.
     pub accusation: Option<String>,
 }
 
@@ -46,6 +54,57 @@ enum CauseNamed {
     InFirstLine,
     InHint,
     Nowhere,
+}
+
+impl CauseNamed {
+    fn cell(&self) -> &'static str {
+        match self {
+            CauseNamed::InFirstLine => "yes",
+            CauseNamed::InHint => "hint",
+            CauseNamed::Nowhere => "",
+        }
+    }
+
+    fn parse(cell: &str) -> CauseNamed {
+        match cell {
+            "yes" => CauseNamed::InFirstLine,
+            "hint" => CauseNamed::InHint,
+            _ => CauseNamed::Nowhere,
+        }
+    }
+}
+
+/// What the tests have made of a bug or a harmless variant: the column `result`.
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Verdict {
+    Caught { seed: u64 },
+    Missed,
+    HarmlessPasses,
+    HarmlessBlamed,
+}
+
+impl Verdict {
+    fn parse(cell: &str) -> Verdict {
+        if let Some(Ok(seed)) = cell.strip_prefix("seed ").map(str::parse) {
+            return Verdict::Caught { seed };
+        }
+        match cell {
+            "passes" => Verdict::HarmlessPasses,
+            "blamed" => Verdict::HarmlessBlamed,
+            _ => Verdict::Missed,
+        }
+    }
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Verdict::Caught { seed } => f.pad(&format!("seed {seed}")),
+            Verdict::Missed => f.pad("missed"),
+            Verdict::HarmlessPasses => f.pad("passes"),
+            Verdict::HarmlessBlamed => f.pad("blamed"),
+        }
+    }
 }
 
 impl Row {
@@ -66,82 +125,67 @@ impl Row {
         self.bug.caught_by.iter().any(|phrase| line.contains(&phrase.to_lowercase()))
     }
 
-    fn result(&self) -> String {
+    fn verdict(&self) -> Verdict {
         match (&self.caught, self.bug.kind) {
-            (None, Kind::Harmless) => "passes".to_owned(),
-            (Some(_), Kind::Harmless) => "blamed".to_owned(),
-            (None, _) => "missed".to_owned(),
-            (Some(caught), _) => format!("seed {}", caught.seed),
+            (None, Kind::Harmless) => Verdict::HarmlessPasses,
+            (Some(_), Kind::Harmless) => Verdict::HarmlessBlamed,
+            (None, _) => Verdict::Missed,
+            (Some(caught), _) => Verdict::Caught { seed: caught.seed },
         }
     }
 
-    /// The row for a terminal.
-    pub fn line(&self) -> String {
-        let mut line = format!("{:28} {:10} {:5.1} s", self.bug.id, self.result(), self.cpu_s);
-        match &self.caught {
-            Some(Caught { test, what, .. }) => {
-                let named = match self.cause_named() {
-                    CauseNamed::InFirstLine => "",
-                    CauseNamed::InHint => " (named by a hint)",
-                    CauseNamed::Nowhere => " (not named)",
-                };
-                let _ = write!(line, "  {test}{named}: {what}");
-            }
-            None => {
-                let _ = write!(line, "  {} seeds", self.seeds);
-            }
-        }
-        line
+    pub fn terminal_line(&self) -> String {
+        let columns = format!("{:28} {:10} {:5.1} s", self.bug.id, self.verdict(), self.cpu_s);
+        let Some(Caught { test, what, .. }) = &self.caught else {
+            return format!("{columns}  {} seeds", self.seeds);
+        };
+        let named = match self.cause_named() {
+            CauseNamed::InFirstLine => "",
+            CauseNamed::InHint => " (named by a hint)",
+            CauseNamed::Nowhere => " (not named)",
+        };
+        format!("{columns}  {test}{named}: {what}")
     }
 
-    /// The row in `maintenance/gallery/score.tsv`.
-    fn record(&self) -> String {
+    fn tsv_line(&self) -> String {
         let Bug { file, id, breaks, .. } = &self.bug;
         let test = self.caught.as_ref().map_or("", |caught| caught.test.as_str());
-        let named = match self.cause_named() {
-            CauseNamed::InFirstLine => "yes",
-            CauseNamed::InHint => "hint",
-            CauseNamed::Nowhere => "",
-        };
-        format!("{file}\t{id}\t{}\t{test}\t{named}\t{breaks}", self.result())
+        let named = self.cause_named().cell();
+        format!("{file}\t{id}\t{}\t{test}\t{named}\t{breaks}", self.verdict())
     }
 }
 
-/// The cells of a line of the file, as [`Row::record`] writes them.
+/// A line of score.tsv, as [`Row::tsv_line`] writes it.
 struct Record<'a> {
     file: &'a str,
     id: &'a str,
-    result: &'a str,
+    verdict: Verdict,
     test: &'a str,
-    named: &'a str,
+    named: CauseNamed,
 }
 
 impl Record<'_> {
     fn parse(line: &str) -> Record<'_> {
         let mut cells = line.split('\t');
-        let [file, id, result, test, named] =
+        let [file, id, verdict, test, named] =
             std::array::from_fn(|_| cells.next().unwrap_or_default());
-        Record { file, id, result, test, named }
-    }
-
-    fn is_caught(&self) -> bool {
-        self.result.starts_with("seed")
+        Record { file, id, verdict: Verdict::parse(verdict), test, named: CauseNamed::parse(named) }
     }
 }
 
-/// The test and the seed that have caught a bug, according to the file.
+/// The test and the seed that have caught a bug, according to `records`, the text of score.tsv.
 pub fn caught_by<'a>(records: &'a str, id: &str) -> Option<(&'a str, u64)> {
     let record = records.lines().map(Record::parse).find(|record| record.id == id)?;
-    let seed = record.result.strip_prefix("seed ")?.parse().ok()?;
+    let Verdict::Caught { seed } = record.verdict else { return None };
     Some((record.test, seed))
 }
 
 /// The new content of the file: a line for each bug in `all`. Bugs without a new result keep their
 /// line from `before`.
-pub fn records(rows: &[Row], before: &str, all: &[Bug]) -> String {
+pub fn merge_results(rows: &[Row], before: &str, all: &[Bug]) -> String {
     let old = before.lines().map(|line| (Record::parse(line).id, line.to_owned()));
     let mut known: BTreeMap<&str, String> = old.collect();
-    known.extend(rows.iter().map(|row| (row.bug.id.as_str(), row.record())));
+    known.extend(rows.iter().map(|row| (row.bug.id.as_str(), row.tsv_line())));
 
     let lines = all.iter().filter_map(|bug| known.get(bug.id.as_str()));
     lines.fold(format!("{COLUMNS}\n"), |text, line| text + line + "\n")
@@ -164,31 +208,33 @@ struct Count {
 }
 
 impl Count {
-    fn add(&mut self, line: &str) {
-        let record = Record::parse(line);
-        match record.result {
-            "passes" => self.harmless += 1,
-            "blamed" => {
+    fn add(&mut self, verdict: Verdict, named: &CauseNamed) {
+        match verdict {
+            Verdict::HarmlessPasses => self.harmless += 1,
+            Verdict::HarmlessBlamed => {
                 self.harmless += 1;
                 self.blamed += 1;
             }
-            result => {
+            Verdict::Missed => self.bugs += 1,
+            Verdict::Caught { seed } => {
                 self.bugs += 1;
-                self.caught += usize::from(record.is_caught());
-                self.at_once += usize::from(result == "seed 1");
-                self.named += usize::from(record.named == "yes");
-                self.hinted += usize::from(record.named == "hint");
+                self.caught += 1;
+                self.at_once += usize::from(seed == 1);
+                match named {
+                    CauseNamed::InFirstLine => self.named += 1,
+                    CauseNamed::InHint => self.hinted += 1,
+                    CauseNamed::Nowhere => {}
+                }
             }
         }
     }
 }
 
-/// The numbers of bugs that were caught, caught under the first seed, and caught with the rule in
-/// the first line; and of harmless variants that were rejected.
-pub fn score(rows: &[Row]) -> String {
+/// The paragraph with which a run of the gallery ends.
+pub fn describe_totals(rows: &[Row]) -> String {
     let mut count = Count::default();
     for row in rows {
-        count.add(&row.record());
+        count.add(row.verdict(), &row.cause_named());
     }
 
     let Count { bugs, caught, at_once, named, hinted, harmless, blamed } = count;
@@ -210,10 +256,9 @@ pub fn with_summary(page: &str, records: &str) -> Result<String> {
         page.split_once(MARKER).context("maintenance/gallery/README.md has no marker")?;
 
     let mut counts: BTreeMap<&str, Count> = BTreeMap::new();
-    for record in records.lines().skip(1) {
-        let file = Record::parse(record).file;
-        counts.entry(file).or_default().add(record);
-        counts.entry("together").or_default().add(record);
+    for Record { file, verdict, named, .. } in records.lines().skip(1).map(Record::parse) {
+        counts.entry(file).or_default().add(verdict, &named);
+        counts.entry("together").or_default().add(verdict, &named);
     }
 
     let mut text = format!(
@@ -232,14 +277,11 @@ pub fn with_summary(page: &str, records: &str) -> Result<String> {
 
 /// Harmless variants that were rejected, and missed bugs that the file lists as caught.
 pub fn regressions(rows: &[Row], before: &str) -> Vec<String> {
-    let was_caught = |id: &str| {
-        before.lines().map(Record::parse).any(|record| record.id == id && record.is_caught())
-    };
     let problem = |row: &Row| match (row.bug.kind, &row.caught) {
         (Kind::Harmless, Some(_)) => {
             Some(format!("{} is harmless, but the tests reject it", row.bug.id))
         }
-        (Kind::Bug, None) if was_caught(&row.bug.id) => {
+        (Kind::Bug, None) if caught_by(before, &row.bug.id).is_some() => {
             Some(format!("{} was caught before, and is missed now", row.bug.id))
         }
         _ => None,
@@ -252,46 +294,54 @@ mod tests {
     use super::*;
     use crate::gallery::bugs::parse;
 
+    /// Earlier results: `one` and `two` were caught, and `gone` has since left the gallery.
+    const BEFORE: &str = "head\n\
+                          \tone\tseed 1\tt\tyes\ty\n\
+                          \ttwo\tseed 7\tt\t\ty\n\
+                          \tgone\tmissed\t\t\ty\n";
+
+    /// A bug whose cause is named by the word "rule".
+    fn bug(id: &str) -> Bug {
+        let properties = "believed: x\n breaks: y\n caught by: rule\n tests: raft";
+        parse(&format!("bug {id}\n {properties}\n file: f\n - a\n + b\n")).unwrap().remove(0)
+    }
+
+    fn missed(id: &str) -> Row {
+        Row { bug: bug(id), caught: None, seeds: 9, cpu_s: 1.0, accusation: None }
+    }
+
+    /// A bug that the test `t` has caught, with a hint that names the cause.
+    fn caught(id: &str, seed: u64, first_line: &str) -> Row {
+        let caught = Caught {
+            seed,
+            test: "t".to_owned(),
+            kind: "panic".to_owned(),
+            what: first_line.to_owned(),
+            hints: vec!["the Rule".to_owned()],
+        };
+        Row { caught: Some(caught), ..missed(id) }
+    }
+
+    #[test]
+    fn a_cause_that_only_a_hint_names_is_recorded_as_such() {
+        assert!(caught("new", 1, "a fact").tsv_line().ends_with("\tseed 1\tt\thint\ty"));
+    }
+
     /// A run on some of the bugs keeps the results of the others, and drops bugs that are gone.
     #[test]
     fn results_are_replaced_one_by_one() {
-        let bug = |id: &str| {
-            format!(
-                "bug {id}\n believed: x\n breaks: y\n caught by: rule\n tests: raft\n file: f\n - a\n + b\n"
-            )
-        };
-        let all = parse(&["one", "two", "new"].map(bug).concat()).unwrap();
-        let before =
-            "head\n\tone\tseed 1\tt\tyes\ty\n\ttwo\tseed 7\tt\t\ty\n\tgone\tmissed\t\t\ty\n";
-        let row = |index: usize, caught| Row {
-            bug: all[index].clone(),
-            caught,
-            seeds: 9,
-            cpu_s: 1.0,
-            accusation: None,
-        };
+        let rows = [missed("one"), caught("new", 3, "the Rule")];
+        let after = merge_results(&rows, BEFORE, &["one", "two", "new"].map(bug));
 
-        let hinted = Caught {
-            seed: 1,
-            test: "t".to_owned(),
-            kind: "panic".to_owned(),
-            what: "a fact".to_owned(),
-            hints: vec!["the Rule".to_owned()],
-        };
-        let caught = Caught { seed: 3, what: "the Rule".to_owned(), ..hinted.clone() };
-        assert!(row(2, Some(hinted)).record().ends_with("\tseed 1\tt\thint\ty"));
-
-        let rows = [row(0, None), row(2, Some(caught))];
-        let after = records(&rows, before, &all);
-        let results: Vec<_> = after
+        let results: Vec<String> = after
             .lines()
             .skip(1)
             .map(Record::parse)
-            .map(|record| (record.id, record.result))
+            .map(|record| format!("{}: {}", record.id, record.verdict))
             .collect();
-        assert_eq!(results, [("one", "missed"), ("two", "seed 7"), ("new", "seed 3")]);
+        assert_eq!(results, ["one: missed", "two: seed 7", "new: seed 3"]);
         assert_eq!(["one", "two"].map(|id| caught_by(&after, id)), [None, Some(("t", 7))]);
-        assert_eq!(regressions(&rows, before), ["one was caught before, and is missed now"]);
+        assert_eq!(regressions(&rows, BEFORE), ["one was caught before, and is missed now"]);
 
         let page = with_summary(&format!("text\n{MARKER}\nold"), &after).unwrap();
         assert!(page.contains("| together | 2 of 3 | 0 | 1 | 0 | 0 of 0 |"), "{page}");

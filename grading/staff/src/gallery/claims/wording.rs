@@ -96,13 +96,17 @@ fn writes(words: &[String], phrase: &str) -> bool {
 
 /// Whether the first words of a format string yield these parts of a phrase.
 fn begins_with(words: &[String], parts: &[&str]) -> bool {
-    let yields = |(word, part): (&String, &&str)| match part.split_once('$') {
+    words.len() >= parts.len() && words.iter().zip(parts).all(|(word, part)| can_print(word, part))
+}
+
+/// Whether a word of a format string can print a part of a phrase, as `T$` can print `T$term`.
+fn can_print(word: &str, part: &str) -> bool {
+    match part.split_once('$') {
         None => word == part,
         Some((_, "server")) => matches!(word.strip_suffix(PLACEHOLDER), Some("" | "S")),
-        Some((_, "role")) if ROLES.contains(&word.as_str()) => true,
+        Some((_, "role")) if ROLES.contains(&word) => true,
         Some((prefix, _)) => word.strip_suffix(PLACEHOLDER) == Some(prefix),
-    };
-    words.len() >= parts.len() && words.iter().zip(parts).all(yields)
+    }
 }
 
 #[test]

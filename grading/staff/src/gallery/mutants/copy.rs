@@ -1,5 +1,8 @@
-//! The code that is mutated, the tests that apply to it, and the copy of the workspace that has all
-//! its mutants.
+//! Writes and builds the copy of the workspace on which `lab gallery --mutants` runs its tests.
+//!
+//! A *mutant* is one small mechanical change, such as `<=` for `<`, which the tests should catch.
+//! The copy has all mutants at once, each behind a run-time *switch*, so it is built only once.
+//! The tables here say which files are mutated, and which tests apply to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -76,32 +79,48 @@ impl Code {
             Code::Libraries => &LIBRARIES,
         }
     }
+}
 
-    /// The files of its workspace.
-    fn files(self, root: &Path) -> Result<BTreeMap<PathBuf, handout::File>> {
-        if self == Code::Libraries {
-            let read = |name: String| {
-                let bytes = handout::read_source(root, &name).ok()?;
-                Some((PathBuf::from(&name), handout::File { source: name.into(), bytes }))
-            };
-            return Ok(handout::tracked(root)?.into_iter().filter_map(read).collect());
-        }
+/// The files of this repository.
+fn library_files(root: &Path) -> Result<BTreeMap<PathBuf, handout::File>> {
+    let read = |name: String| {
+        let bytes = handout::read_source(root, &name).ok()?;
+        Some((PathBuf::from(&name), handout::File { source: name.into(), bytes }))
+    };
+    Ok(handout::tracked(root)?.into_iter().filter_map(read).collect())
+}
 
-        let labs = handout::names(root, "1-5,kv3")?;
-        let solved = handout::names(root, "1-2")?;
-        let asked = handout::Asked { track: handout::Track::Course, labs, solved };
-        let mut files = handout::Plan::new(root, asked)?.files;
-        files.extend(handout::solutions::files(root)?);
-        Ok(files)
-    }
+/// The files that students get, with the model solutions filled in.
+fn solution_files(root: &Path) -> Result<BTreeMap<PathBuf, handout::File>> {
+    let labs = handout::names(root, "1-5,kv3")?;
+    let solved = handout::names(root, "1-2")?;
+    let asked = handout::Asked { track: handout::Track::Course, labs, solved };
+    let mut files = handout::Plan::new(root, asked)?.files;
+    files.extend(handout::solutions::files(root)?);
+    Ok(files)
 }
 
 /// Writes a copy of the workspace with all mutants. Returns its folder and the mutants.
 pub fn write_copy(root: &Path, code: Code) -> Result<(PathBuf, Vec<Mutant>)> {
-    let mut files = code.files(root)?;
+    let mut files = match code {
+        Code::Solutions => solution_files(root)?,
+        Code::Libraries => library_files(root)?,
+    };
+    let mutants = insert_mutants(&mut files, code)?;
+
+    let name = format!("mutants-of-{code:?}").to_lowercase();
+    let copy = root.join("target").join(&name);
+    handout::write_tree(&files, &copy)?;
+    // With equal version numbers, cargo would mistake the copy's build for the original's.
+    mark_versions(&copy, &name)?;
+    Ok((copy, mutants))
+}
+
+/// Rewrites those `files` that belong to `code`, and returns their mutants.
+fn insert_mutants(files: &mut BTreeMap<PathBuf, handout::File>, code: Code) -> Result<Vec<Mutant>> {
     let mut mutants = Vec::new();
     let mut crate_roots = BTreeSet::new();
-    for (path, file) in &mut files {
+    for (path, file) in files.iter_mut() {
         let name = path.to_string_lossy();
         if code.units().iter().any(|unit| unit.contains(&name)) {
             file.bytes = generate::mutate(&name, file.text(), &mut mutants)?.into_bytes();
@@ -120,12 +139,7 @@ pub fn write_copy(root: &Path, code: Code) -> Result<(PathBuf, Vec<Mutant>)> {
         let switch = include_str!("switch.rs");
         file.bytes = format!("#![allow(warnings)] {text}\nmod mutant {{\n{switch}}}\n").into();
     }
-
-    let mark = format!("mutants-of-{code:?}").to_lowercase();
-    let copy = root.join("target").join(&mark);
-    handout::write_tree(&files, &copy)?;
-    mark_versions(&copy, &mark)?;
-    Ok((copy, mutants))
+    Ok(mutants)
 }
 
 /// Builds the tests of the copy, in the target directory of the workspace at `root`.
@@ -143,7 +157,8 @@ pub fn build(root: &Path, copy: &Path, code: Code) -> Result<Built> {
 
 /// The tests that `cargo lab test` runs for this selection.
 pub fn tests_of(selection: &Selection, built: &Built) -> Result<Vec<Test>> {
-    let mut tests = selection.tests(&built.binaries, None, false)?;
+    let for_sweep = false;
+    let mut tests = selection.tests(&built.binaries, None, for_sweep)?;
     if let Selection::Packages(packages) = selection {
         tests.retain(|test| packages.contains(&test.package));
     }

@@ -42,6 +42,7 @@ impl Probe {
         let passed = passes(test, (switch::NOTES, notes.path().display().to_string()), interrupts)?;
         let took = began.elapsed();
 
+        // Each line has a mutant's number, after a prefix if that mutant is invalid.
         let notes = std::fs::read_to_string(&notes)?;
         let differing = notes.lines().filter_map(|line| line.parse().ok()).collect();
         let invalid = notes
@@ -76,18 +77,20 @@ impl std::fmt::Display for Verdict {
 
 /// Runs each test without a mutant, and then each mutant on the tests in which it differs, the
 /// quickest first. Leaves out the mutants that turn out to be invalid.
-/// `listed` has the names of the known survivors.
+/// `known_survivors` names the mutants that are expected to pass all tests.
 pub fn judge_all(
     mut mutants: Vec<Mutant>,
     tests: Vec<Test>,
-    listed: &BTreeSet<&str>,
+    known_survivors: &BTreeSet<&str>,
     options: &Options<'_>,
     interrupts: &Interrupts,
 ) -> Result<Vec<Judged>> {
     let probes = probe_all(tests, options, interrupts)?;
     mutants.retain(|mutant| !probes.iter().any(|probe| probe.invalid.contains(&mutant.number)));
-    let with_limits =
-        mutants.into_iter().map(|mutant| (time_limit(&mutant, listed, options), mutant)).collect();
+    let with_limits = mutants
+        .into_iter()
+        .map(|mutant| (time_limit(&mutant, known_survivors, options), mutant))
+        .collect();
 
     let interrupts = interrupts.clone();
     in_parallel(with_limits, options.jobs, move |(limit, mutant)| {
@@ -114,10 +117,14 @@ fn probe_all(
 }
 
 /// The time after which a mutant skips its remaining tests.
-fn time_limit(mutant: &Mutant, listed: &BTreeSet<&str>, options: &Options<'_>) -> Duration {
+fn time_limit(
+    mutant: &Mutant,
+    known_survivors: &BTreeSet<&str>,
+    options: &Options<'_>,
+) -> Duration {
     // A survivor runs all its tests, so the known ones would take most of the time. They are tested
     // only if the user selects mutants by name.
-    let is_skipped = options.names.is_empty() && listed.contains(mutant.name.as_str());
+    let is_skipped = options.names.is_empty() && known_survivors.contains(mutant.name.as_str());
     match options.code {
         Code::Libraries => options.limit,
         Code::Solutions if is_skipped => Duration::ZERO,

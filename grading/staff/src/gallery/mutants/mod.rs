@@ -60,8 +60,8 @@ impl Options<'_> {
 /// without a reason, or if the audit has found a fault in the reports.
 pub fn run(root: &Path, options: &Options<'_>) -> Result<bool> {
     let (copy, mutants) = write_copy(root, options.code)?;
-    let list = std::fs::read_to_string(root.join(SURVIVORS)).context(SURVIVORS)?;
-    let listed = options.listed_survivors(&list);
+    let survivors_file = std::fs::read_to_string(root.join(SURVIVORS)).context(SURVIVORS)?;
+    let listed = options.listed_survivors(&survivors_file);
     ensure!(
         mutants.iter().any(|mutant| options.selects(&mutant.name)),
         "no mutant's name contains `{}`",
@@ -70,6 +70,7 @@ pub fn run(root: &Path, options: &Options<'_>) -> Result<bool> {
     let built = build(root, &copy, options.code)?;
     let interrupts = Interrupts::catch()?;
 
+    // A unit is a group of files whose mutants face the same tests.
     let mut results = Vec::new();
     for unit in options.code.units() {
         let tested_by = unit.tested_by;
@@ -87,6 +88,7 @@ pub fn run(root: &Path, options: &Options<'_>) -> Result<bool> {
     std::fs::write(&file, results.iter().map(tsv_line).collect::<String>())?;
     println!("together: {}; see {}", score(&results), file.display());
 
+    // Only the solutions have a list of accepted survivors.
     let list_is_current = options.code == Code::Libraries || compare_with_list(&results, listed);
     let reports_are_true = !options.audits || audit(root, results, options.jobs)?;
     Ok(list_is_current && reports_are_true)

@@ -1,4 +1,5 @@
-//! The switches of the mutants. This file becomes the module `mutant` of every mutated crate.
+//! The run-time switches of *mutants*: numbered small changes to the code, such as `<=` for `<`.
+//! This file becomes the module `mutant` of every mutated crate, whose rewritten code calls it.
 //!
 //! `LAB_MUTANT=n` turns mutant n on. With `LAB_MUTANT_NOTES=file`, a process instead appends the
 //! number of each mutant that would have changed a value or skipped a statement. A switch must not
@@ -9,7 +10,9 @@ use std::io::Write as _;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+/// The environment variable with the number of the mutant that is on.
 pub const ACTIVE: &str = "LAB_MUTANT";
+/// The environment variable with the path of the file of notes.
 pub const NOTES: &str = "LAB_MUTANT_NOTES";
 
 /// Precedes the note about a mutant that would not compile, because its operands have no order.
@@ -18,10 +21,12 @@ pub const INVALID: &str = "invalid ";
 /// The largest number of mutants in one build.
 pub const MAX_MUTANTS: usize = 1 << 16;
 
-// A comparison is the set of these relations for which it is true.
+// A comparison operator is encoded as the set of these relations for which it is true. For example,
+// `<=` is `LESS | EQUAL`.
 pub const LESS: u8 = 1;
 pub const EQUAL: u8 = 2;
 pub const GREATER: u8 = 4;
+const UNEQUAL: u8 = LESS | GREATER;
 
 /// Appends a mutant's number to the file of notes, if there is one. Each mutant is noted only once.
 fn note(prefix: &str, mutant: usize) {
@@ -54,12 +59,12 @@ pub fn force(mutant: usize, forced: bool, value: bool) -> bool {
 /// Evaluates the comparison `original`, or the one of `others` whose mutant is on. These have the
 /// numbers from `first` on.
 pub fn compare(first: usize, original: u8, others: [u8; 3], found: Relation) -> bool {
-    let value = original & found.relation != 0;
+    let value = found.satisfies(original);
     for (mutant, other) in (first..).zip(others) {
-        let needs_order = other != EQUAL && other != LESS | GREATER;
+        let needs_order = other != EQUAL && other != UNEQUAL;
         if needs_order && !found.is_ordered {
             note(INVALID, mutant);
-        } else if (other & found.relation != 0) != value && on(mutant) {
+        } else if found.satisfies(other) != value && on(mutant) {
             return !value;
         }
     }
@@ -72,8 +77,18 @@ pub struct Relation {
     is_ordered: bool,
 }
 
-/// A parser knows no types, so it leaves a choice to the compiler: `(&Operands(a, b)).relation()`
-/// calls [`Ordered`] if the operands have `<`, and otherwise [`Unordered`].
+impl Relation {
+    fn satisfies(&self, operator: u8) -> bool {
+        operator & self.relation != 0
+    }
+}
+
+/// The two sides of a comparison.
+///
+/// Mutants are generated from the syntax alone, which does not tell whether the operands of `==`
+/// also have `<`. So method resolution decides ("autoref specialisation"):
+/// `(&Operands(a, b)).relation()` calls [`Ordered`] if that applies, and only otherwise adds a
+/// second `&` and finds [`Unordered`].
 pub struct Operands<'a, A: ?Sized, B: ?Sized>(pub &'a A, pub &'a B);
 
 pub trait Ordered {
@@ -98,22 +113,23 @@ impl<A: PartialEq<B> + ?Sized, B: ?Sized> Unordered for &Operands<'_, A, B> {
     }
 }
 
-/// `min` and `max`, each of which becomes the other if its mutant is on.
+/// `min` and `max`, each of which becomes the other if its mutant is on. Equal values return early,
+/// because the mutant then makes no difference and must not be noted.
 pub trait Extremes: PartialOrd + Sized {
     fn mutant_min(self, mutant: usize, other: Self) -> Self {
         if self == other {
             return self;
         }
-        let takes_other = (other < self) != on(mutant);
-        if takes_other { other } else { self }
+        let (min, max) = if other < self { (other, self) } else { (self, other) };
+        if on(mutant) { max } else { min }
     }
 
     fn mutant_max(self, mutant: usize, other: Self) -> Self {
         if self == other {
             return other;
         }
-        let takes_self = (other < self) != on(mutant);
-        if takes_self { self } else { other }
+        let (min, max) = if other < self { (other, self) } else { (self, other) };
+        if on(mutant) { min } else { max }
     }
 }
 
