@@ -4,9 +4,11 @@
 //! same ones each time, so valgrind's counts vary by less than a thousandth, and a change of 2 % is
 //! visible. `maintenance/benches/labs.jsonl` has one line for each recorded measurement.
 
+mod callgrind;
+
 use std::collections::BTreeSet;
-use std::fs::{File, OpenOptions};
-use std::io::{BufReader, Write as _};
+use std::fs::OpenOptions;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -17,6 +19,8 @@ use lab::options::yes_or_no;
 use lab::{code, parts};
 use runner::protocol::RunRecord;
 use serde::{Deserialize, Serialize};
+
+use callgrind::{Counts, count_with_valgrind};
 
 #[derive(Args)]
 pub struct BenchArgs {
@@ -52,6 +56,7 @@ struct Cost {
     /// CPU time of the runs, without the start of the process.
     cpu_s: f64,
     rpcs_per_cpu_s: f64,
+    /// Context switches between simulated tasks.
     switches_per_rpc: f64,
     message_bytes_per_rpc: f64,
     /// `None` without valgrind.
@@ -96,6 +101,7 @@ impl Measurement {
     }
 }
 
+/// The value for lines of the history that lack the field.
 fn incremental_by_default() -> bool {
     true
 }
@@ -222,70 +228,6 @@ fn scratch_file(what: &str) -> PathBuf {
     std::env::temp_dir().join(format!("lab-bench-{}-{what}", std::process::id()))
 }
 
-// Counting with valgrind.
-
-/// What valgrind has counted.
-#[derive(Debug, Default, PartialEq)]
-struct Counts {
-    instructions: u64,
-    allocations: u64,
-}
-
-/// Runs tests of one binary under valgrind.
-fn count_with_valgrind(tests: &[&Test]) -> Result<Counts> {
-    let output = scratch_file("callgrind");
-    let mut command = tests[0].process(Path::new("valgrind"));
-    command.stdout(Stdio::null()).stderr(Stdio::null()).args(["--quiet", "--tool=callgrind"]);
-    command.arg(format!("--callgrind-out-file={}", output.display()));
-    command.arg(&tests[0].binary).args(["--exact", "--test-threads=1"]);
-    command.args(tests.iter().map(|test| &test.path));
-    let status = command.status().context("cannot start valgrind")?;
-
-    let counted = File::open(&output)
-        .map_err(anyhow::Error::from)
-        .and_then(|file| read_callgrind(BufReader::new(file)));
-    let _ = std::fs::remove_file(&output);
-    counted.with_context(|| format!("valgrind: {status}"))
-}
-
-/// Reads a file of callgrind. It names each function once, with a number, and then uses only that:
-///
-/// ```text
-///   fn=(1) main                  the function that the next lines are about
-///   cfn=(2) mi_malloc_aligned    a function that it calls
-///   calls=3 12                   three times
-///   totals: 718                  the instructions of the whole process
-/// ```
-fn read_callgrind(file: impl std::io::BufRead) -> Result<Counts> {
-    let mut allocators: BTreeSet<String> = BTreeSet::new();
-    let mut counts = Counts::default();
-    let mut calls_allocator = false;
-    for line in file.split(b'\n') {
-        let line = line?;
-        let line = String::from_utf8_lossy(&line);
-        if let Some(function) = line.strip_prefix("cfn=").or_else(|| line.strip_prefix("fn=")) {
-            let (number, name) = function.split_once(' ').unwrap_or((function, ""));
-            if is_allocator(name) {
-                allocators.insert(number.to_owned());
-            }
-            calls_allocator = line.starts_with("cfn=") && allocators.contains(number);
-        } else if let Some(calls) = line.strip_prefix("calls=") {
-            let calls = calls.split(' ').next().and_then(|count| count.parse::<u64>().ok());
-            if calls_allocator {
-                counts.allocations += calls.unwrap_or(0);
-            }
-        } else if let Some(total) = line.strip_prefix("totals: ") {
-            counts.instructions = total.trim().parse()?;
-        }
-    }
-    Ok(counts)
-}
-
-/// Whether Rust allocates with mimalloc through this function.
-fn is_allocator(function: &str) -> bool {
-    ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"].contains(&function)
-}
-
 // The history.
 
 fn read_history(path: &Path) -> Result<Vec<Measurement>> {
@@ -357,15 +299,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn instructions_and_allocations_are_read_from_callgrind() {
-        let file = "version: 1\nfn=(1) main\n16 400\ncfn=(2) mi_malloc_aligned\ncalls=3 12\n\
-                    16 90\ncfn=(3) memcpy\ncalls=7 1\n1 9\nfn=(3)\n1 9\ncfn=(2)\ncalls=2 12\n16 60\n\
-                    fn=(2)\n12 150\ntotals: 718\n";
-        let counted = read_callgrind(file.as_bytes()).unwrap();
-        assert_eq!(counted, Counts { instructions: 718, allocations: 5 });
-    }
-
-    #[test]
     fn our_own_tests_count_only_in_a_part_that_the_course_lacks() {
         let test = |part: &str, path: &str| Test {
             package: "raft".into(),
@@ -408,7 +341,11 @@ mod tests {
         assert!(compare(&before, &measurement(1049.0)));
         assert!(!compare(&before, &measurement(1051.0)));
         assert!(compare(&[], &measurement(1051.0)));
+    }
 
+    #[test]
+    fn only_equal_builds_are_compared() {
+        let before = [measurement(1000.0)];
         let other = Measurement { rustc: "rustc 2".into(), ..measurement(2000.0) };
         assert!(compare(&before, &other), "another compiler");
         let [before] = before;

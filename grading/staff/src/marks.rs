@@ -4,6 +4,7 @@
 //! the code that handles that case. A test that passes without reaching it proves nothing.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
@@ -26,6 +27,8 @@ struct Target {
     mark: String,
     /// How often a run must reach the coverage point.
     times: u64,
+
+    /// The runs that have ended so far.
     runs: u64,
     /// The runs that have passed and reached it often enough.
     hits: u64,
@@ -79,7 +82,7 @@ impl Target {
         println!("{hits:3} of {runs} runs of {test} reach{times}: {mark}{problem}");
     }
 
-    fn names(&self, test: &Test) -> bool {
+    fn is_for(&self, test: &Test) -> bool {
         test.package == self.package && test.name() == self.test
     }
 }
@@ -107,15 +110,7 @@ pub fn check(seeds: u64, jobs: usize) -> Result<bool> {
     let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     let targets = parse(&text).with_context(|| path.display().to_string())?;
 
-    let packages: BTreeSet<String> = targets.iter().map(|target| target.package.clone()).collect();
-    let selection = Selection::Packages(packages.into_iter().collect());
-    let built = selection.build(lab::binaries::profile_for(seeds), true)?;
-    let mut tests = selection.tests(&built.binaries, None, true)?;
-    if let Some(target) = targets.iter().find(|target| !tests.iter().any(|test| target.names(test)))
-    {
-        bail!("{}: {} has no test {}", path.display(), target.package, target.test);
-    }
-    tests.retain(|test| targets.iter().any(|target| target.names(test)));
+    let tests = build_tests(&targets, seeds, &path)?;
 
     let seeds = (1, seeds + 1);
     let plan = Plan { tests: &tests, seeds, jobs, patience: SILENCE_TIMEOUT, ..Plan::default() };
@@ -134,6 +129,23 @@ pub fn check(seeds: u64, jobs: usize) -> Result<bool> {
     Ok(reached.targets.iter().all(|target| target.problem().is_none()))
 }
 
+/// Builds the tests that the targets name. `path` is the file that lists them.
+fn build_tests(targets: &[Target], seeds: u64, path: &Path) -> Result<Vec<Test>> {
+    let packages: BTreeSet<String> = targets.iter().map(|target| target.package.clone()).collect();
+    let selection = Selection::Packages(packages.into_iter().collect());
+    let for_sweep = true;
+    let built = selection.build(lab::binaries::profile_for(seeds), for_sweep)?;
+    let mut tests = selection.tests(&built.binaries, None, for_sweep)?;
+
+    if let Some(target) =
+        targets.iter().find(|target| !tests.iter().any(|test| target.is_for(test)))
+    {
+        bail!("{}: {} has no test {}", path.display(), target.package, target.test);
+    }
+    tests.retain(|test| targets.iter().any(|target| target.is_for(test)));
+    Ok(tests)
+}
+
 /// Counts the runs of the targets.
 struct Reached {
     targets: Vec<Target>,
@@ -143,7 +155,7 @@ struct Reached {
 
 impl Listener for Reached {
     fn run(&mut self, test: &Test, seed: u64, outcome: Outcome) {
-        for target in self.targets.iter_mut().filter(|target| target.names(test)) {
+        for target in self.targets.iter_mut().filter(|target| target.is_for(test)) {
             target.count_run(seed, &outcome.run);
         }
     }

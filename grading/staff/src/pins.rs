@@ -9,16 +9,19 @@
 //! files by others. So after an error, the tree is checked once more without them, and they are
 //! blamed only for the errors that have disappeared.
 
+mod compiler;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use handout::{File, Track};
-use lab::binaries::{cargo, mark_versions};
 
 use crate::gallery::{Bug, Raft, solved_plan};
 use crate::solutions::{self, Solution};
+use compiler::{CompileError, packages_of, type_check};
 
+/// A *tree*: all files of a workspace, by their paths in it.
 type Files = BTreeMap<PathBuf, File>;
 
 /// Checks both sets of planted bugs and all solutions, and prints what no longer fits. Returns
@@ -28,7 +31,8 @@ pub fn check() -> Result<bool> {
     let mut problems = BTreeSet::new();
     let mut report = |checked: Result<Vec<String>>| {
         for problem in checked.unwrap_or_else(|error| vec![format!("{error:#}")]) {
-            // A cut that no longer fits stops every handout with the same message.
+            // If a *cut*, which removes a solution from handouts, no longer matches the sources,
+            // every check fails with the same message. That is printed only once.
             if problems.insert(problem.clone()) {
                 println!("{problem}");
             }
@@ -111,23 +115,36 @@ fn check_solution(root: &Path, solution: &Solution) -> Result<Vec<String>> {
     let own = files.iter().filter(|(_, file)| is_own(file)).map(|(path, _)| path.as_path());
     let packages = packages_of(&files, own);
 
-    let describe = |CompileError { file, line, message, .. }: &CompileError| {
-        let place = match files.get(file).filter(|file| is_own(file)) {
-            Some(_) => format!("{}/{}:{line}", solution.folder, file.display()),
-            None => format!("{}, in a handout with {}", file.display(), solution.folder),
-        };
-        let advice = "\n  That solution is frozen: keep what it uses, at least under the old name.";
-        format!("{place}: {message}{}", if solution.is_frozen() { advice } else { "" })
-    };
-
     let check = |files: &Files| type_check(root, "pins-handout", files, &packages);
-    attribute_errors(check, &files, || Ok(solution.plan(root)?.files), describe)
+    let without_solution = || Ok(solution.plan(root)?.files);
+    attribute_errors(check, &files, without_solution, |error| {
+        let is_in_solution = files.get(&error.file).is_some_and(is_own);
+        describe_solution_error(error, solution, is_in_solution)
+    })
+}
+
+/// Describes an error that a solution causes, in one of its own files or in the handout's.
+fn describe_solution_error(
+    error: &CompileError,
+    solution: &Solution,
+    is_in_solution: bool,
+) -> String {
+    let CompileError { file, line, message, .. } = error;
+    let place = if is_in_solution {
+        format!("{}/{}:{line}", solution.folder, file.display())
+    } else {
+        format!("{}, in a handout with {}", file.display(), solution.folder)
+    };
+    let advice = "\n  That solution is frozen: keep what it uses, at least under the old name.";
+    format!("{place}: {message}{}", if solution.is_frozen() { advice } else { "" })
 }
 
 // Telling their errors from those of the tree around them.
 
-/// Describes the errors that `check` finds in `files`. Those that the `plain` tree has too are
-/// problems of that tree, and `describe` gets the others.
+/// Returns a line for each error that `check` finds in `files`.
+///
+/// `plain` makes the same tree without the bugs or the solution, and is called only after an error.
+/// Errors of the plain tree are reported as its own, and `describe` words the remaining ones.
 fn attribute_errors(
     check: impl Fn(&Files) -> Result<Vec<CompileError>>,
     files: &Files,
@@ -164,83 +181,19 @@ fn describe_plain(error: &CompileError, files: &Files) -> String {
     text
 }
 
-// Running the compiler.
-
-/// An error of the compiler. Lines and columns count from 1.
-#[derive(PartialEq, Eq, Debug)]
-struct CompileError {
-    file: PathBuf,
-    line: usize,
-    column: usize,
-    message: String,
-}
-
-impl CompileError {
-    /// Reads a line of `--message-format=short`, such as `src/lib.rs:7:1: error[E0425]: …`.
-    fn parse(line: &str) -> Option<CompileError> {
-        let (place, message) = line.split_once(": ")?;
-        if !message.starts_with("error") {
-            return None;
-        }
-
-        let [column, line, file] = place.rsplitn(3, ':').collect::<Vec<_>>()[..] else {
-            return None;
-        };
-        Some(CompileError {
-            file: file.into(),
-            line: line.parse().ok()?,
-            column: column.parse().ok()?,
-            message: message.to_owned(),
-        })
-    }
-}
-
-/// The packages that contain the `changed` files.
-fn packages_of<'a>(files: &'a Files, changed: impl Iterator<Item = &'a Path>) -> BTreeSet<&'a str> {
-    let package_of = |path: &Path| {
-        let manifest = path.ancestors().find_map(|folder| files.get(&folder.join("Cargo.toml")))?;
-        manifest.text().lines().find_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'))
-    };
-    // With runner, the dependencies get the features of the whole workspace, and so are not checked
-    // again for each set of packages.
-    changed.filter_map(package_of).chain(["runner"]).collect()
-}
-
-/// Writes `files` to `target/NAME`, and type-checks the libraries of these packages. All handouts
-/// share one folder, so that cargo checks only the crates in which they differ.
-fn type_check(
-    root: &Path,
-    name: &str,
-    files: &Files,
-    packages: &BTreeSet<&str>,
-) -> Result<Vec<CompileError>> {
-    let target = root.join("target");
-    let tree = target.join(name);
-    handout::write_tree(files, &tree)?;
-    mark_versions(&tree, name)?;
-
-    let mut command = cargo();
-    command.current_dir(&tree).env("CARGO_TARGET_DIR", &target);
-    command.args(["check", "--quiet", "--keep-going", "--color=never", "--message-format=short"]);
-    command.args(packages.iter().flat_map(|package| ["--package", package]));
-    let checked = command.output().context("cannot start cargo")?;
-
-    let text = String::from_utf8_lossy(&checked.stderr);
-    let errors: Vec<CompileError> = text.lines().filter_map(CompileError::parse).collect();
-    anyhow::ensure!(checked.status.success() || !errors.is_empty(), "cargo check: {text}");
-    Ok(errors)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn an_error_is_traced_to_its_bug() {
+        // Make one bug call a function that does not exist.
         let root = handout::root().unwrap();
         let mut bugs = Raft::Own.bugs(&root).unwrap();
         let broken = bugs.iter().position(|bug| bug.id == "half-is-a-majority").unwrap();
         bugs[broken].edits[0].new = "renamed()".to_owned();
+
+        // Plant all bugs, and find the place at which the compiler would complain.
         let path = bugs[broken].edits[0].file.clone();
         let text = Raft::Own.planted_files(&root, &bugs).unwrap().remove(&path).unwrap();
         let find = |(index, line): (usize, &str)| Some((index + 1, line.find("renamed()")? + 1));
@@ -257,6 +210,8 @@ mod tests {
     fn an_error_of_the_handout_itself_names_the_file_that_stands_in_for_ours() {
         let plain = solved_plan(&handout::root().unwrap()).unwrap().files;
         let error = |line: &str| CompileError::parse(line).unwrap();
+
+        // The empty tree stands for the one with a solution, which adds a second error.
         let check = |files: &Files| {
             let mut errors = vec![error("rsm/src/reader.rs:7:1: error: no method `renamed`")];
             if files.is_empty() {

@@ -11,8 +11,8 @@ use anyhow::{Context as _, Result};
 use lab::binaries::{Test, divert_runs};
 use lab::parts::Part;
 
-/// The CPU time within which a test must reach the `todo!` of its part, when built with
-/// [`super::PROFILE`]. A learner's build is optimised, and several times as fast.
+/// The CPU time within which a test must reach the `todo!` of its part, when built by
+/// [`super::building`]. A learner's build is optimised, and several times as fast.
 const MAX_TIME_TO_FAIL: Duration = Duration::from_secs(3);
 
 /// Other processes can slow a run down through the caches, so a slow run is repeated this often.
@@ -23,11 +23,11 @@ const QUOTED_LINES: usize = 6;
 
 /// Each test must fail quickly, and for the right reason.
 pub fn check_stub_failures(tests: &[Test], part: &Part) -> Result<Vec<String>> {
-    let name = format!("{}: ", part.name.to_uppercase());
+    let stub_prefix = format!("{}: ", part.name.to_uppercase());
     let mut problems = Vec::new();
     for test in tests {
-        let TimedRun { passed, text, mut cpu } = run_timed(test)?;
-        if passed || !text.contains(&name) {
+        let TimedRun { passed, text, cpu } = run_timed(test)?;
+        if passed || !text.contains(&stub_prefix) {
             let wrong = if passed {
                 "passes without a solution"
             } else {
@@ -38,16 +38,22 @@ pub fn check_stub_failures(tests: &[Test], part: &Part) -> Result<Vec<String>> {
             problems.push(format!("{} {wrong}: {}", test.path, quoted.join(" | ")));
         }
 
-        for _ in 0..TIMING_RETRIES {
-            if cpu > MAX_TIME_TO_FAIL {
-                cpu = cpu.min(run_timed(test)?.cpu);
-            }
-        }
+        let cpu = remeasure_if_slow(test, cpu)?;
         if cpu > MAX_TIME_TO_FAIL {
             problems.push(format!("{} takes {:.1} CPU s to fail", test.path, cpu.as_secs_f64()));
         }
     }
     Ok(problems)
+}
+
+/// Repeats a test whose first run took too much `cpu` time, and returns its best time.
+fn remeasure_if_slow(test: &Test, mut cpu: Duration) -> Result<Duration> {
+    for _ in 0..TIMING_RETRIES {
+        if cpu > MAX_TIME_TO_FAIL {
+            cpu = cpu.min(run_timed(test)?.cpu);
+        }
+    }
+    Ok(cpu)
 }
 
 struct TimedRun {

@@ -1,11 +1,18 @@
-//! The checks of a handout that need no build: it must not show a line of any solution, and each
-//! `todo!` must be in a file that learners may edit.
+//! Checks the text of a *handout*: the copy of the labs that learners get, without the solutions.
 //!
-//! A handout's [`Plan`] has its files, and the lines that were left out of them. Those were either
-//! cut from a file, or dropped with their whole file, for which a *skeleton* may stand in.
+//! Each `todo!` must be in a file that learners may edit, and no line of a solution may *leak*, for
+//! example through a document that quotes it. A handout's [`Plan`] lists the lines that were left
+//! out of it, so the search for leaks has three steps:
+//!
+//! 1. Take those left-out lines that are code ([`code_lines`]).
+//! 2. Keep the ones that are distinctive enough to give something away ([`is_revealing`]).
+//! 3. Look each of them up among all lines of the handout ([`shown_lines`]).
+//!
+//! A line was either cut from a file that learners get, or dropped with its whole file. In the
+//! second case, learners may get a *skeleton* instead: a file with declarations and `todo!`s.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::Result;
 use handout::{Asked, File, LeftOut, Plan, Track};
@@ -18,13 +25,18 @@ const MIN_LEAK_LENGTH: usize = 30;
 /// The solution of lab 3 in the course track.
 const COURSE_RAFT: &str = "solutions/raft";
 
-/// Returns the problems. The provided files are the same in all handouts of a track, so it is
-/// enough to read the one in which everything is still to be done.
+/// The folder from which skeletons come.
+const SKELETONS: &str = "lab/handout/data";
+
+/// Returns a line for each problem in these tracks, which are the editions of the labs.
+///
+/// The provided files are the same in all handouts of a track, so it is enough to read the one in
+/// which everything is still to be done.
 pub fn check_texts(root: &Path, tracks: &[Track]) -> Result<Vec<String>> {
     let mut found = Vec::new();
     for track in tracks.iter().copied() {
         let plan = unsolved(root, track)?;
-        let problems = [leaks(&plan), uneditable_stubs(&plan)].concat();
+        let problems = [find_leaks(&plan), uneditable_stubs(&plan)].concat();
         found.extend(problems.iter().map(|text| format!("{}: {text}", track.name())));
     }
     Ok(found)
@@ -49,19 +61,87 @@ pub fn unsolved(root: &Path, track: Track) -> Result<Plan> {
     Ok(plan)
 }
 
-/// A line without indentation, the signs that may quote it elsewhere, and a comment at its end.
-fn bare(line: &str) -> &str {
-    let line = line.trim().trim_start_matches(['/', '!', '#', '*', '>', '-', '+', ' ']);
-    line.split(" //").next().unwrap_or(line).trim()
+/// Describes each line of a solution that the handout shows, even if in a comment or a document.
+fn find_leaks(plan: &Plan) -> Vec<String> {
+    let shown = shown_lines(plan);
+    let mut problems = Vec::new();
+    for left_out in code_lines(&plan.left_out) {
+        let code = normalise(&left_out.line);
+        if !is_revealing(code, plan) {
+            continue;
+        }
+        let Some(occurrence) = shown.get(code) else { continue };
+        if occurrence.is_skeleton && skeleton_may_repeat(left_out) {
+            continue;
+        }
+
+        problems.push(format!(
+            "{}:{}: has a line cut from {}. If it reveals nothing, add it to `common` in \
+             lab/handout/data/handout.toml: {code}",
+            occurrence.path.display(),
+            occurrence.line_number,
+            left_out.source.display()
+        ));
+    }
+    problems.dedup();
+    problems
 }
 
-/// Whether a line is too common to reveal a solution. Declarations say what exists but not how it
-/// works, every solution takes locks, and an empty match arm does nothing.
-fn is_common(line: &str) -> bool {
-    const STARTS: [&str; 10] =
+/// The left-out lines without comments and attributes, in which two files may well use the same
+/// words. But if a comment was cut from a file, the examples in it count as code.
+fn code_lines(left_out: &[LeftOut]) -> Vec<&LeftOut> {
+    let mut code = Vec::new();
+    for block in left_out.chunk_by(|a, b| is_cut_comment(a) == is_cut_comment(b)) {
+        if is_cut_comment(&block[0]) {
+            code.extend(example_lines(block));
+        } else {
+            code.extend(block.iter().filter(|left_out| !is_comment_or_attribute(&left_out.line)));
+        }
+    }
+    code
+}
+
+/// Whether a line is a comment that was cut from a file, and not dropped with its whole file.
+fn is_cut_comment(left_out: &LeftOut) -> bool {
+    left_out.line.starts_with("//") && !left_out.with_file
+}
+
+fn is_comment_or_attribute(line: &str) -> bool {
+    ["//", "#[", "#!["].iter().any(|start| line.starts_with(start))
+}
+
+/// The lines of a comment that belong to Markdown code blocks.
+fn example_lines(comment: &[LeftOut]) -> Vec<&LeftOut> {
+    let mut lines = Vec::new();
+    let mut is_in_example = false;
+    for left_out in comment {
+        if normalise(&left_out.line).starts_with("```") {
+            is_in_example = !is_in_example;
+        }
+        if is_in_example {
+            lines.push(left_out);
+        }
+    }
+    lines
+}
+
+/// Whether a line of code says something about how a solution works.
+fn is_revealing(code: &str, plan: &Plan) -> bool {
+    const DECLARATION_STARTS: [&str; 10] =
         ["use ", "pub ", "pub(", "fn ", "impl ", "type ", "const ", "struct ", "enum ", ") -> "];
-    STARTS.iter().any(|start| line.starts_with(start))
-        || [".lock();", "=> {}"].iter().any(|end| line.ends_with(end))
+
+    let is_short = code.chars().count() < MIN_LEAK_LENGTH;
+    let is_declaration = DECLARATION_STARTS.iter().any(|start| code.starts_with(start));
+    // Every solution takes locks, and an empty match arm does nothing.
+    let is_routine = code.ends_with(".lock();") || code.ends_with("=> {}");
+    let is_listed_as_common = plan.common.iter().any(|common| common == code);
+    !(is_short || is_declaration || is_routine || is_listed_as_common)
+}
+
+/// Whether a skeleton may have this line, as it may if the line's whole file was dropped. Raft is
+/// checked more strictly: the few lines that its skeleton repeats must be listed as common.
+fn skeleton_may_repeat(left_out: &LeftOut) -> bool {
+    left_out.with_file && !left_out.source.starts_with(COURSE_RAFT)
 }
 
 /// Where a handout shows a line.
@@ -71,69 +151,32 @@ struct Occurrence<'a> {
     is_skeleton: bool,
 }
 
-/// The first occurrence of each [bare] line of a handout.
+/// The first occurrence of each line of a handout, by its [normalised](normalise) text.
 fn shown_lines(plan: &Plan) -> BTreeMap<&str, Occurrence<'_>> {
     let mut shown = BTreeMap::new();
     for (path, file) in &plan.files {
-        let is_skeleton = file.source.starts_with("lab/handout/data");
+        let is_skeleton = file.source.starts_with(SKELETONS);
         for (line_number, line) in (1..).zip(file.text().lines()) {
-            shown.entry(bare(line)).or_insert(Occurrence { path, line_number, is_skeleton });
+            shown.entry(normalise(line)).or_insert(Occurrence { path, line_number, is_skeleton });
         }
     }
     shown
 }
 
-/// Lines of the solutions' code that appear in the handout, even if in a comment or a document.
-///
-/// The solutions' comments and attributes are not looked for, because two files may well explain a
-/// thing in the same words. An example in a paragraph that was cut counts as code.
-fn leaks(plan: &Plan) -> Vec<String> {
-    let shown = shown_lines(plan);
-    let mut problems = Vec::new();
-    let mut is_example = false;
-    for LeftOut { source, line, with_file } in &plan.left_out {
-        let is_comment = line.starts_with("//");
-        if !is_comment || *with_file {
-            is_example = false;
-        } else if bare(line).starts_with("```") {
-            is_example = !is_example;
-        }
-        let is_prose = is_comment && !is_example;
-        let is_attribute = line.starts_with("#[") || line.starts_with("#![");
-        if is_prose || is_attribute {
-            continue;
-        }
-
-        let line = bare(line);
-        let is_common = is_common(line) || plan.common.iter().any(|common| common == line);
-        if line.chars().count() < MIN_LEAK_LENGTH || is_common {
-            continue;
-        }
-
-        // The few lines that Raft's skeleton shares with its solution are listed as common.
-        let may_be_in_skeleton = *with_file && !source.starts_with(COURSE_RAFT);
-        if let Some(Occurrence { path, line_number, is_skeleton }) = shown.get(line)
-            && !(may_be_in_skeleton && *is_skeleton)
-        {
-            problems.push(format!(
-                "{}:{line_number}: has a line cut from {}. If it reveals nothing, add it to \
-                 `common` in lab/handout/data/handout.toml: {line}",
-                path.display(),
-                source.display()
-            ));
-        }
-    }
-    problems.dedup();
-    problems
+/// Reduces a line to its code, so that it is also recognised in a comment, a list or a diff. For
+/// example, both `/// save();` and `+ save(); // first` become `save();`.
+fn normalise(line: &str) -> &str {
+    let line = line.trim().trim_start_matches(['/', '!', '#', '*', '>', '-', '+', ' ']);
+    line.split(" //").next().unwrap_or(line).trim()
 }
 
-/// Files with a `todo!` that learners may not write.
+/// Describes each file with a `todo!` that learners may not edit.
 fn uneditable_stubs(plan: &Plan) -> Vec<String> {
-    let is_wrong = |(path, file): &(&PathBuf, &File)| {
-        file.text().contains("todo!(") && !plan.is_editable(path)
-    };
-    let files = plan.files.iter().filter(is_wrong);
-    files.map(|(path, _)| format!("{}: has a todo!, and is not editable", path.display())).collect()
+    plan.files
+        .iter()
+        .filter(|(path, file)| file.text().contains("todo!(") && !plan.is_editable(path))
+        .map(|(path, _)| format!("{}: has a todo!, and is not editable", path.display()))
+        .collect()
 }
 
 #[cfg(test)]
@@ -159,42 +202,51 @@ mod tests {
             let file = plan.files.get_mut(Path::new(place)).unwrap();
             file.bytes = fs::read(root.join(source)).unwrap();
             let is_reported = |leak: &String| leak.starts_with(place) && leak.contains(source);
-            assert!(leaks(&plan).iter().any(is_reported), "{source} in {place}");
+            assert!(find_leaks(&plan).iter().any(is_reported), "{source} in {place}");
         }
+    }
+
+    const PROSE: &str = "the shorter paths, which programs may keep using";
+    const CODE: &str = "self.waiting.remove(&index).map(wake);";
+
+    /// The number of leaks if the lines `cut` were left out, and another file has those in `shown`.
+    fn count_leaks(cut: &str, shown: &str) -> usize {
+        let left_out = |line: &str| LeftOut {
+            source: "rsm/src/reader.rs".into(),
+            line: line.to_owned(),
+            with_file: false,
+        };
+        let file = File { source: "raft/src/lib.rs".into(), bytes: shown.into() };
+        let plan = Plan {
+            parts: Vec::new(),
+            files: BTreeMap::from([(file.source.clone(), file)]),
+            editable: Vec::new(),
+            left_out: cut.lines().map(left_out).collect(),
+            common: Vec::new(),
+        };
+
+        find_leaks(&plan).len()
     }
 
     #[test]
     fn only_code_can_leak() {
-        let leaks = |cut: &str, shown: &str| {
-            let left_out = |line: &str| LeftOut {
-                source: "rsm/src/reader.rs".into(),
-                line: line.to_owned(),
-                with_file: false,
-            };
-            let file = File { source: "raft/src/lib.rs".into(), bytes: shown.into() };
-            let plan = Plan {
-                parts: Vec::new(),
-                files: BTreeMap::from([(file.source.clone(), file)]),
-                editable: Vec::new(),
-                left_out: cut.lines().map(left_out).collect(),
-                common: Vec::new(),
-            };
-            leaks(&plan).len()
-        };
-
-        let prose = "the shorter paths, which programs may keep using";
         for start in ["//", "///", "//!", "#[doc(hidden)] //", "drop(state); //"] {
-            let line = format!("{start} {prose}");
-            assert_eq!(leaks(&line, &line) + leaks(&line, prose), 0, "{line}");
+            let line = format!("{start} {PROSE}");
+            assert_eq!(count_leaks(&line, &line) + count_leaks(&line, PROSE), 0, "{line}");
         }
+    }
 
-        let code = "self.waiting.remove(&index).map(wake);";
-        for shown in [code.to_owned(), format!("// {code}"), format!("{code} // reworded")] {
-            assert_eq!(leaks(code, &shown), 1, "{shown}");
-            assert_eq!(leaks(&format!("{code} // {prose}"), &shown), 1, "{shown}");
+    #[test]
+    fn code_leaks_whatever_comments_surround_it() {
+        for shown in [CODE.to_owned(), format!("// {CODE}"), format!("{CODE} // reworded")] {
+            assert_eq!(count_leaks(CODE, &shown), 1, "{shown}");
+            assert_eq!(count_leaks(&format!("{CODE} // {PROSE}"), &shown), 1, "{shown}");
         }
+    }
 
-        let documented = format!("/// ```\n/// {code}\n/// ```\n/// {prose}");
-        assert_eq!(leaks(&documented, &documented), 1);
+    #[test]
+    fn an_example_in_a_cut_comment_can_leak() {
+        let documented = format!("/// ```\n/// {CODE}\n/// ```\n/// {PROSE}");
+        assert_eq!(count_leaks(&documented, &documented), 1);
     }
 }
