@@ -114,6 +114,7 @@ cheats! {
         panic!("4 GB were written");
     }
 
+    /// It tries to start twice as many processes as the grading of these cheats allows.
     starts_processes_without_end: Fails(&["task panic"]) => {
         let sleeper = || Command::new("sleep").arg(LEFT_BEHIND).stdin(Stdio::null()).spawn();
         for _ in 0..400 {

@@ -1,4 +1,15 @@
 //! A temporary folder in which a test grades lab 2 as staff would, without building anything.
+//!
+//! ```text
+//! grade.toml               the points for each test
+//! term.toml                the deadlines, late days and extensions
+//! in/NAME/                 a student's submission
+//! out/NAME/runs/1/         the first grading of it
+//! out/NAME/report.json     the result that counts, next to the student's page `index.html`
+//! out/needs-a-look.txt     the cases that the staff should check
+//! ```
+//!
+//! With `--read-only`, the grader runs no tests, so the `pretend_` methods supply the points.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -126,25 +137,28 @@ impl Course {
     /// folder, as if its tests had run.
     pub fn pretend_versions_graded(&self, name: &str, earned: impl Fn(&str) -> f64) {
         let run = format!("out/{name}/runs/1");
-        let grade = |folder: &str| {
-            let mut report: Value =
-                serde_json::from_str(&self.read(&format!("{folder}/report.json"))).unwrap();
-            let earned = earned(&format!("{folder}/submission"));
-            let points = earned * (1.0 - report["late_cost"].as_f64().unwrap());
-            report["status"] = "graded".into();
-            report["points"] = points.into();
-            report["points_before_late"] = earned.into();
-            self.write(&format!("{folder}/report.json"), report.to_string());
-            report
-        };
-
-        let mut report = grade(&run);
+        let mut report = self.pretend_version_graded(&run, &earned);
         for version in report["versions"].as_array_mut().unwrap() {
-            let own = grade(&format!("out/{name}/{}", version["folder"].as_str().unwrap()));
+            let folder = format!("out/{name}/{}", version["folder"].as_str().unwrap());
+            let version_report = self.pretend_version_graded(&folder, &earned);
             version["status"] = "graded".into();
-            version["earned"] = own["points_before_late"].clone();
+            version["earned"] = version_report["points_before_late"].clone();
         }
         self.write(&format!("{run}/report.json"), report.to_string());
+    }
+
+    /// Enters the points of the version in `folder` into its report, and returns the report.
+    fn pretend_version_graded(&self, folder: &str, earned: impl Fn(&str) -> f64) -> Value {
+        let path = format!("{folder}/report.json");
+        let mut report: Value = serde_json::from_str(&self.read(&path)).unwrap();
+        let full_points = earned(&format!("{folder}/submission"));
+        let late_cost = report["late_cost"].as_f64().unwrap();
+
+        report["status"] = "graded".into();
+        report["points"] = (full_points * (1.0 - late_cost)).into();
+        report["points_before_late"] = full_points.into();
+        self.write(&path, report.to_string());
+        report
     }
 
     /// The list for the staff.
@@ -162,16 +176,21 @@ impl Course {
         }
     }
 
-    /// The notes of a student. Each must be on the student's page without the advice for the staff,
-    /// and in `needs-a-look.txt` unless it only explains the grade.
+    /// The grader's notes about a student, one on each line. Also checks where they are shown.
     pub fn notes(&self, name: &str) -> String {
         let report = self.report(name);
         let notes = report["notes"].as_array().unwrap().iter().map(|note| note.as_str().unwrap());
         let notes: Vec<&str> = notes.collect();
+        self.assert_notes_are_shown(name, &notes);
+        notes.join("\n")
+    }
 
+    /// Each note must be on the student's page without the advice for the staff, and in
+    /// `needs-a-look.txt` unless it only explains the grade.
+    fn assert_notes_are_shown(&self, name: &str, notes: &[&str]) {
         let page = self.read(&format!("out/{name}/index.html")).replace("&quot;", "\"");
-        let list = self.read("out/needs-a-look.txt");
-        for note in &notes {
+        let list = self.needs_a_look();
+        for note in notes {
             let finding = note.split(" To settle this").next().unwrap();
             assert!(page.contains(finding), "{note}\n{page}");
             let explains = ["The best of these", "The term file has changed"];
@@ -179,7 +198,6 @@ impl Course {
             assert_eq!(list.contains(note), is_listed, "{note}\n{list}");
         }
         assert!(!page.contains("`arrived`") && !page.contains("--table"), "{page}");
-        notes.join("\n")
     }
 }
 

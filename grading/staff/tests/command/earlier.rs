@@ -10,8 +10,12 @@ use crate::course::Course;
 /// The name, status and points in each row of `class.csv`.
 fn points(course: &Course) -> Vec<String> {
     let table = course.read("results/class.csv");
-    let rows = table.lines().skip(1);
-    rows.map(|row| Vec::from_iter(row.split(',').take(3)).join(" ").replace('"', "")).collect()
+    let mut rows = Vec::new();
+    for line in table.lines().skip(1) {
+        let cells: Vec<&str> = line.split(',').take(3).collect();
+        rows.push(cells.join(" ").replace('"', ""));
+    }
+    rows
 }
 
 fn copy_results_of_0_1_6(course: &Course) {
@@ -61,6 +65,7 @@ fn the_results_of_release_0_1_6_are_read_completely() {
 fn results_of_two_releases_need_a_look() {
     let course = Course::new();
     copy_results_of_0_1_6(&course);
+    // Pretend that Bob was graded at another release's commit.
     let report = "results/bob/runs/1/report.json";
     course.write(report, course.read(report).replace("22f33b1b", "4ff0d27a"));
 

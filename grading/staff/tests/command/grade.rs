@@ -1,28 +1,33 @@
 //! `lab grade` withstands students who cheat, and `grading/publish` reveals none of their names.
+//!
+//! The grader has two defences. It searches the source for forbidden names, such as `std::fs`, and
+//! it runs the tests in a sandbox. To test the sandbox, this very program is graded: its tests in
+//! [`crate::cheats`] misbehave when the grader runs them.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use crate::cheats::{CHEATS, LEFT_BEHIND, Verdict};
 use crate::{command, temporary, text};
 
-/// Makes a folder with a `grade.toml` and a key. Also returns the options that name them.
-fn prepare_folder(name: &str, toml: &str) -> (PathBuf, [String; 6]) {
+/// Makes a folder with a `grade.toml` and a key.
+fn prepare_folder(name: &str, toml: &str) -> PathBuf {
     let folder = temporary(name);
     fs::create_dir_all(&folder).unwrap();
     fs::write(folder.join("grade.toml"), toml).unwrap();
     fs::write(folder.join("key"), "0123456789abcdef0123456789abcdef").unwrap();
-    let path = |name: &str| folder.join(name).display().to_string();
-    let secret = format!("@{}", path("key"));
-    let arguments = [
-        "--points".into(),
-        path("grade.toml"),
-        "--secret".into(),
-        secret,
-        "--out".into(),
-        path("out"),
-    ];
-    (folder, arguments)
+    folder
+}
+
+/// `lab grade` with the files of a [prepared](prepare_folder) folder. Results go to its `out`.
+fn grade_command(folder: &Path) -> Command {
+    let mut grade = command(&["grade"]);
+    grade.arg("--points").arg(folder.join("grade.toml"));
+    grade.arg("--secret").arg(format!("@{}", folder.join("key").display()));
+    grade.arg("--out").arg(folder.join("out"));
+    grade
 }
 
 fn read_json(path: &Path) -> serde_json::Value {
@@ -46,14 +51,10 @@ fn a_cheat_that_runs_gains_nothing() {
         tests = "cheats::"
         points = 16
     "#;
-    let (folder, arguments) = prepare_folder("cheats", toml);
+    let folder = prepare_folder("cheats", toml);
 
     let this = std::env::current_exe().unwrap().display().to_string();
-    let output = command(&["grade"])
-        .args(&arguments)
-        .args(["--binary", &this, "--jobs", "8"])
-        .output()
-        .unwrap();
+    let output = grade_command(&folder).args(["--binary", &this, "--jobs", "8"]).output().unwrap();
     let text = text(&output);
     assert!(output.status.success(), "{text}");
 
@@ -129,10 +130,10 @@ const SUBMISSIONS: [(&str, &str, &str); 17] = [
 fn forbidden_names_reject_a_submission() {
     let toml = "title = \"3A\"\nlabs = \"3a\"\nsolved = \"2\"\n[price]\nclocks = 3\n\
                 [[item]]\ntests = \"3a\"\npoints = 10\n";
-    let (folder, arguments) = prepare_folder("names", toml);
+    let folder = prepare_folder("names", toml);
 
-    let mut command = command(&["grade", "--read-only"]);
-    command.args(&arguments).arg("--submission");
+    let mut command = grade_command(&folder);
+    command.args(["--read-only", "--submission"]);
     for (name, source, _) in SUBMISSIONS {
         let student = folder.join(name);
         fs::create_dir_all(student.join("raft/src")).unwrap();
@@ -164,37 +165,38 @@ fn forbidden_names_reject_a_submission() {
 fn published_pages_have_no_names() {
     let toml =
         "title = \"3A\"\nlabs = \"3a\"\nsolved = \"2\"\n[[item]]\ntests = \"3a\"\npoints = 1\n";
-    let (folder, arguments) = prepare_folder("publish", toml);
+    let folder = prepare_folder("publish", toml);
     let sources = folder.join("noël+b.noé/raft/src");
     fs::create_dir_all(&sources).unwrap();
     fs::write(sources.join("raft.rs"), "fn f() {}").unwrap();
     // A second submission causes a note that quotes its file name, which must not be published.
     fs::write(folder.join("noël+b.noé.zip"), "").unwrap();
 
-    let mut command = command(&["grade", "--read-only"]);
-    command.args(&arguments).arg("--submission").arg(folder.join("noël+b.noé"));
+    let mut command = grade_command(&folder);
+    command.args(["--read-only", "--submission"]).arg(folder.join("noël+b.noé"));
     command.arg(folder.join("noël+b.noé.zip"));
     assert!(command.output().unwrap().status.success());
 
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../publish");
-    let publish = |name: &str| {
-        let to = folder.join(name);
-        let run = std::process::Command::new(&script)
-            .arg(folder.join("out"))
-            .arg(&to)
-            .env("LC_ALL", "C")
-            .output();
-        let run = run.unwrap();
-        assert!(run.status.success(), "{}", text(&run));
-
-        let student = fs::read_dir(to).unwrap().next().unwrap().unwrap();
-        let page = fs::read_to_string(student.path().join("index.html")).unwrap();
-        assert!(page.contains("of 1.00 points") && !page.contains("no\u{eb}"), "{page}");
-        let results = read_json(&student.path().join("results.json")).to_string();
-        assert!(!page.contains(".zip") && !results.contains(".zip"), "{page}{results}");
-        assert!(!student.path().join("report.json").exists());
-        student.file_name()
-    };
-    assert_eq!(publish("one"), publish("two"), "a student keeps the pseudonym");
+    let first = publish_anonymously(&folder, "one");
+    let second = publish_anonymously(&folder, "two");
+    assert_eq!(first, second, "a student keeps the pseudonym");
     fs::remove_dir_all(folder).unwrap();
+}
+
+/// Publishes Noël's result to the subfolder `name`, and checks that it does not reveal who he is.
+/// Returns his pseudonym.
+fn publish_anonymously(folder: &Path, name: &str) -> OsString {
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../publish");
+    let to = folder.join(name);
+    let run =
+        Command::new(&script).arg(folder.join("out")).arg(&to).env("LC_ALL", "C").output().unwrap();
+    assert!(run.status.success(), "{}", text(&run));
+
+    let student = fs::read_dir(to).unwrap().next().unwrap().unwrap();
+    let page = fs::read_to_string(student.path().join("index.html")).unwrap();
+    assert!(page.contains("of 1.00 points") && !page.contains("no\u{eb}"), "{page}");
+    let results = read_json(&student.path().join("results.json")).to_string();
+    assert!(!page.contains(".zip") && !results.contains(".zip"), "{page}{results}");
+    assert!(!student.path().join("report.json").exists());
+    student.file_name()
 }

@@ -1,4 +1,5 @@
-//! Worksheets in other languages and forms, and the column into which points are written.
+//! `lab grade` reads the roster that a learning platform exports, which Moodle calls a *worksheet*,
+//! and writes the points into a copy of it, the *gradebook*. It must never fill the wrong column.
 //!
 //! A [`Course`] is a temporary folder, written `@/` in commands, with submissions in `in` and
 //! results in `out`. Its deadline is the end of 15 January 2040. Students have 3 late days, and
@@ -102,6 +103,8 @@ fn submissions_of_groups_are_found_in_the_worksheet() {
 
 #[test]
 fn the_worksheet_of_another_assignment_is_not_written_to() {
+    // Moodle numbers the participants anew for each assignment: Ada is 101 here, but 501 in the
+    // name of her folder.
     let roster =
         format!("{ENGLISH}\nParticipant 101,Ada Byron,ada@x,x,,90.00,100.00,Yes,2040-01-02 9:00,-");
     let course = graded(&roster, "Ada Byron_501_assignsubmission_file", "ada@x");
@@ -122,32 +125,39 @@ fn the_worksheet_of_another_assignment_is_not_written_to() {
     assert!(course.needs_a_look().contains("ada@x has 105.00 points"));
 }
 
+/// Grades Ada with a roster of Canvas that has two assignments: `columns` has their titles, and
+/// `maximum` their possible points.
+fn graded_in_canvas(columns: &str, maximum: &str) -> Course {
+    let roster = format!(
+        "Student,ID,SIS Login ID,Section,{columns}\n    Points Possible,,,,{maximum}\n\
+         \"Byron, Ada\",1,ada,A,95,\n"
+    );
+    graded(&roster, "ada", "ada")
+}
+
 #[test]
 fn points_go_only_into_a_column_that_is_certain() {
-    let canvas = |columns: &str, maximum: &str| {
-        let roster = format!(
-            "Student,ID,SIS Login ID,Section,{columns}\n    Points Possible,,,,{maximum}\n\
-             \"Byron, Ada\",1,ada,A,95,\n"
-        );
-        graded(&roster, "ada", "ada")
-    };
-
     // Either no column is clearly that of "Lab 2: Server", or two are.
     for columns in [
         "Lab 2: Design (7),Quiz (8)",
         "Lab 2 (7),Lab 2 code (8)",
         "Lab 2: Server (7),Lab 2: Server (8)",
     ] {
-        let course = canvas(columns, "100,100");
+        let course = graded_in_canvas(columns, "100,100");
         assert!(!has_gradebook(&course) && course.needs_a_look().contains("--column"), "{columns}");
     }
+}
 
-    // A longer number is another lab.
-    let course = canvas("Lab 2 (7),Lab 21 (8)", "100,5");
+#[test]
+fn a_longer_number_is_another_lab() {
+    let course = graded_in_canvas("Lab 2 (7),Lab 21 (8)", "100,5");
     assert!(course.read("out/gradebook.csv").contains("Section,Lab 2 (7),"));
+}
 
+#[test]
+fn the_staff_can_choose_the_column_and_its_scale() {
     // The staff names a column and its scale, so 80 of 100 become 16 of 20. Both are remembered.
-    let course = canvas("Lab 2: Design (7),Code (8)", "100,20.00");
+    let course = graded_in_canvas("Lab 2: Design (7),Code (8)", "100,20.00");
     assert!(course.run("--out @/out --table --column Code").contains("Give --out-of 20 "));
     course.run("--out @/out --table --out-of 20");
     course.update_tables();
@@ -155,6 +165,7 @@ fn points_go_only_into_a_column_that_is_certain() {
                     (read only)\n\"Byron, Ada\",1,ada,A,16.00,80.00\n";
     assert!(course.read("out/gradebook.csv").ends_with(expected));
 
+    // This scale contradicts the 20 possible points in the roster.
     course.run("--out @/out --table --out-of 30");
     assert!(!has_gradebook(&course), "the old file must not be imported");
 }

@@ -1,4 +1,4 @@
-//! The choice of the commit, on generated git histories. Days are those of January 2040.
+//! Which commit of a student's repository `lab grade` chooses. Days are those of January 2040.
 //!
 //! A [`Course`] is a temporary folder, written `@/` in commands, with submissions in `in` and
 //! results in `out`. Its deadline is the end of 15 January 2040. Students have 3 late days, and
@@ -124,11 +124,13 @@ fn a_late_merge_does_not_make_the_work_late() {
     history.git(20, "merge main").git(20, "checkout -B main");
     history.assert_graded(Outcome::on_time("a"), "");
 
+    // The same, but the old clone already has a draft, which competes with the solution.
     let history = student("pull-with-draft");
     history.work(5, "draft").git(5, "branch old").work(14, "a").git(20, "checkout old");
     history.commit(20, "README.md", "x").git(20, "merge main").git(20, "checkout -B main");
     history.assert_graded(Outcome::on_time("a"), BEST_VERSION_NOTE);
 
+    // The squashed commit is late, but the branch shows that the same work existed in time.
     let history = student("squashed");
     history.git(2, "checkout -b try").work(12, "a").git(20, "checkout main");
     history.git(20, "merge --squash try").git(20, "commit --message=x");

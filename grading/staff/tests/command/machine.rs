@@ -16,10 +16,13 @@ use crate::text;
 const CARGO: &str = r#"#!/bin/sh
 here=${0%/*}
 case $* in *--list*) echo "reliable_put_2: test"; exit ;; esac
-[ ! -e "$here/full" ] || { echo "error: No space left on device" >&2; exit 101; }
+
+fail() { echo "error: $1" >&2; exit 101; }
+if [ -e "$here/full" ]; then fail "No space left on device"; fi
 case $* in *--offline*) ;; *) rm -f "$here/missing" ;; esac
-[ ! -e "$here/missing" ] || { echo "error: failed to download" >&2; exit 101; }
-! grep -q "the student's" kvsrv/src/server.rs || { echo "error: the student's" >&2; exit 101; }
+if [ -e "$here/missing" ]; then fail "failed to download"; fi
+if grep -q "the student's" kvsrv/src/server.rs; then fail "the student's"; fi
+
 cat <<END
 {"reason": "compiler-artifact", "package_id": "path+file:///labs/kvsrv#0.1.0", \
  "manifest_path": "$PWD/kvsrv/Cargo.toml", "features": [], "filenames": [], "fresh": true, \
@@ -46,7 +49,8 @@ fn course() -> Course {
 #[track_caller]
 fn grade(course: &Course, expected_code: i32) -> String {
     let mut command = course.command(
-        "--points @/grade.toml --secret @@/key --submission @/in/* --out @/out --build @/build --new",
+        "--points @/grade.toml --secret @@/key --submission @/in/* --out @/out \
+         --build @/build --new",
     );
     let output = command.env("CARGO", course.path("cargo")).output().unwrap();
     assert_eq!(output.status.code(), Some(expected_code), "{}", text(&output));

@@ -3,6 +3,8 @@
 //! A [`Course`] is a temporary folder, written `@/` in commands, with submissions in `in` and
 //! results in `out`. Its deadline is the end of 15 January 2040. Students have 3 late days, and
 //! each further day costs 10 %.
+//!
+//! The *key* determines the secret seeds. `--secret @FILE` reads it from a file, hence `@@/one`.
 
 use std::fs;
 use std::process::Stdio;
@@ -12,6 +14,9 @@ use crate::text;
 
 /// The options of [`Course::grade`].
 const GRADE: &str = "--points @/grade.toml --out @/out --read-only --submission @/in/*";
+
+/// A report with 10 points, as an earlier release wrote it.
+const OLD_REPORT: &str = include_str!("report-80358a1.json");
 
 /// A course in which Ada is five days late.
 fn with_ada() -> Course {
@@ -52,6 +57,7 @@ fn another_key_is_noticed() {
     course.write(&format!("in/eve/{SERVER}"), "work");
     course.grade("--secret @@/one");
 
+    // Repeating a grading needs the key that it has used.
     let again = "--again ADA --out @/out --read-only --secret";
     assert!(refusal(&course, &format!("{again} @@/two")).contains("another key"));
     course.run(&format!("{again} @@/one"));
@@ -61,9 +67,15 @@ fn another_key_is_noticed() {
         .run("--points @/grade.toml --out @/out --read-only --submission @/in/bob --secret @@/two");
     assert!(course.read("out/bob/index.html").contains("used another key"));
     assert!(course.needs_a_look().contains("another key than the others: bob\n"));
+}
+
+#[test]
+fn another_key_is_noticed_in_results_of_an_earlier_release() {
+    let course = with_ada();
+    course.write("one", "0123456789abcdef");
 
     // Earlier releases kept only the seeds.
-    course.write("old/ada/report.json", include_str!("report-80358a1.json"));
+    course.write("old/ada/report.json", OLD_REPORT);
     course.write("old/ada/grade.toml", course.read("grade.toml"));
     let again = "--again ada --out @/old --read-only --secret @@/one";
     assert!(refusal(&course, again).contains("another key"));
@@ -92,8 +104,12 @@ fn points_by_hand_have_a_file_and_edited_tables_are_kept() {
     // The staff edits the table, which does not count, and fills in by-hand.csv, which does.
     let edited = course.read("out/class.csv").replace("60.00", "65.00");
     course.write("out/class.csv", &edited);
-    course
-        .write("out/by-hand.csv", "name;add;set;reason\nAda;2,5;;<b>oral\neve;;40;ill\nal;1;;x\n");
+    // It has semicolons and a decimal comma, HTML in a reason, and an unknown student.
+    let by_hand = "name;add;set;reason\n\
+                   Ada;2,5;;<b>oral\n\
+                   eve;;40;ill\n\
+                   al;1;;x\n";
+    course.write("out/by-hand.csv", by_hand);
     let printed = course.update_tables();
     assert!(printed.contains("class.edited-1.csv") && printed.contains("line 4: al matches no"));
     assert_eq!(course.read("out/class.edited-1.csv"), edited);
@@ -121,10 +137,13 @@ fn a_table_replaces_no_other_file() {
     course.write("roster.csv", "login\nada\n");
     assert!(refusal(&course, &format!("{GRADE} --csv @/roster.csv")).contains("--roster"));
     assert_eq!(course.read("roster.csv"), "login\nada\n");
+}
 
-    // The table of an earlier release is replaced, unless its points were changed.
+#[test]
+fn the_table_of_an_earlier_release_is_kept_only_if_it_was_edited() {
+    let course = with_ada();
     for (points, is_kept) in [("10.00", false), ("12.00", true)] {
-        course.write(&format!("{points}/ada/report.json"), include_str!("report-80358a1.json"));
+        course.write(&format!("{points}/ada/report.json"), OLD_REPORT);
         let table = format!("name,status,points,max_points\n\"ada\",graded,{points},10.00\n");
         course.write(&format!("{points}/class.csv"), table);
         course.run(&format!("--out @/{points} --table"));
@@ -144,6 +163,7 @@ fn concurrent_graders_write_the_same_tables_as_one() {
     }
     course.grade("");
 
+    // Three graders each take a third of the class, and write to the same folder.
     let start = |part: u32| {
         let words = format!("{} --part {part}/3", GRADE.replace("@/out", "@/shared"));
         course.command(&words).stdout(Stdio::null()).spawn().unwrap()

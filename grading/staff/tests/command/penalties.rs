@@ -3,22 +3,38 @@
 //! A [`Course`] is a temporary folder, written `@/` in commands, with submissions in `in` and
 //! results in `out`. Its deadline is the end of 15 January 2040. Students have 3 late days, and
 //! each further day costs 10 %.
+//!
+//! The *term file*, `term.toml`, has these rules, the `extensions` in days, and the times at which
+//! work has `arrived`. To be *listed* is to appear among the cases that the staff should look at.
+
+use serde_json::Value;
 
 use crate::course::{Course, SERVER};
+
+/// Writes a term file in which Ada is three days late for lab 2, and two days late for lab 3, whose
+/// results are in `next`. `more` has further lines for lab 2.
+fn write_term_of_two_labs(course: &Course, more: &str) {
+    course.write_term(&format!(
+        "{more}\narrived = {{ ada = 2040-01-18T12:00:00Z }}\n[assignment.'Lab 3']\n\
+         deadline = 2040-01-25T23:59:00Z\nresults = '@/next'\n\
+         arrived = {{ ada = 2040-01-27T12:00:00Z }}"
+    ));
+}
+
+/// Gives Ada these points for lab 3, as if its tests had run.
+fn pretend_lab_3_graded(course: &Course, points: f64) {
+    let mut report: Value = serde_json::from_str(&course.read("next/ada/report.json")).unwrap();
+    report["status"] = "graded".into();
+    report["points"] = points.into();
+    course.write("next/ada/runs/1/report.json", report.to_string());
+}
 
 #[test]
 fn an_extension_gives_late_days_back_to_later_assignments() {
     let course = Course::new();
     course.write(&format!("in/ada/{SERVER}"), "work");
     course.write("next.toml", course.read("grade.toml").replace("Lab 2: Server", "Lab 3"));
-    let term = |more: &str| {
-        course.write_term(&format!(
-            "{more}\narrived = {{ ada = 2040-01-18T12:00:00Z }}\n[assignment.'Lab 3']\n\
-             deadline = 2040-01-25T23:59:00Z\nresults = '@/next'\n\
-             arrived = {{ ada = 2040-01-27T12:00:00Z }}"
-        ));
-    };
-    term("");
+    write_term_of_two_labs(&course, "");
 
     // The order of the deadlines decides who uses the late days, and not that of the gradings.
     course.run(
@@ -26,17 +42,16 @@ fn an_extension_gives_late_days_back_to_later_assignments() {
     );
     course.grade("--term @/term.toml");
     course.pretend_graded("ada", 50.0);
-    let next = course.read("next/ada/report.json").replace("unfinished", "graded");
-    course
-        .write("next/ada/runs/1/report.json", next.replace("\"points\": 0.0", "\"points\": 60.0"));
+    pretend_lab_3_graded(&course, 60.0);
 
     // Lab 2 has used all three late days, so the two days of lab 3 cost 20 % of 60 points.
+    // A row of term.csv ends with the points of both labs, their sum, and the late days used.
     assert!(course.update_tables().contains("late days or points of ada in Lab 3"));
     course.run("--out @/next --table");
     assert!(course.read("next/term.csv").ends_with("\nada,,50.00,48.00,98.00,3\n"));
 
     // With an extension for lab 2, the late days are left for lab 3.
-    term("extensions = { ada = 3 }");
+    write_term_of_two_labs(&course, "extensions = { ada = 3 }");
     let printed = course.run("--out @/next --table");
     assert!(
         printed.contains("grade of ada. Before: 48.00 of") && printed.contains("Now: 60.00 of")
@@ -49,6 +64,7 @@ fn an_extension_gives_late_days_back_to_later_assignments() {
 #[test]
 fn results_of_an_earlier_release_follow_a_moved_deadline() {
     let course = Course::new();
+    // That release recorded the time only as part of a description.
     for (name, state) in [
         ("ada", "commit 0123456789ab of 2040-01-20T12:00:00+00:00, branch main"),
         ("bob", "bob.zip, sent 2040-01-20 12:00"),
@@ -76,6 +92,8 @@ fn results_of_an_earlier_release_follow_a_moved_deadline() {
 #[test]
 fn a_submission_without_a_time_is_listed_until_it_has_one() {
     let course = Course::new();
+    // Ada's folder is from Moodle, and Bob's is a plain one. The two files are from Canvas, which
+    // says only whether they are late.
     course.write(&format!("in/Ada Byron_5_assignsubmission_file/{SERVER}"), "work");
     course.write(&format!("in/bob/{SERVER}"), "work");
     course.write("in/LATE_anon_x7Kq_55_server.rs", "work");
@@ -88,6 +106,7 @@ fn a_submission_without_a_time_is_listed_until_it_has_one() {
     assert_eq!(course.outcome("anon_x7Kq").late_days, 1);
     assert!(course.needs_a_look().contains("under `arrived`: kim_12\n"));
 
+    // The term file supplies Bob's time, and Moodle's worksheet Ada's.
     course.write_term("arrived = { bob = 2040-01-19T12:00:00Z }");
     let roster = "Identifier,Full name,Grade,Last modified (submission)\n\
                   Participant 5,Ada Byron,,2040-01-20 12:00\n";
@@ -96,60 +115,10 @@ fn a_submission_without_a_time_is_listed_until_it_has_one() {
     assert_eq!(["Ada_Byron_5", "bob"].map(|name| course.outcome(name).percent_lost), [20, 10]);
     assert!(!course.needs_a_look().contains("is unknown"));
 
+    // Removing Bob's time removes his penalty, and lists him again.
     course.write_term("");
     course.update_tables();
     assert!(course.outcome("bob").percent_lost == 0 && course.notes("bob").contains("is unknown"));
-}
-
-/// Fills the autograder's folder `source`. In place of the grader, it gets a wrapper that changes
-/// to this crate, makes the arguments `../x` and `@../x` absolute, and adds `--read-only`.
-#[cfg(target_os = "linux")]
-fn install_read_only_grader(course: &Course) {
-    course.write("source/grade.toml", course.read("grade.toml"));
-    course.write("source/key", "0123456789abcdef");
-
-    let root = env!("CARGO_MANIFEST_DIR");
-    let staff = "source/labs/target/debug/staff";
-    let program = env!("CARGO_BIN_EXE_staff");
-    course.write(
-        staff,
-        format!(
-            "#!/bin/bash\nwords=(\"${{@/#..\\//$PWD/../}}\")\ncd '{root}'\n\
-             exec '{program}' \"${{words[@]/#@..\\//@$OLDPWD/../}}\" --read-only\n"
-        ),
-    );
-    let chmod = std::process::Command::new("chmod").arg("+x").arg(course.path(staff)).status();
-    assert!(chmod.unwrap().success());
-}
-
-/// Runs the script with a grader that only reads.
-#[test]
-#[cfg(target_os = "linux")]
-fn the_autograder_of_gradescope_knows_the_time() {
-    use std::process::Command;
-
-    let course = Course::new();
-    course.write(&format!("submission/{SERVER}"), "work");
-    course.write(
-        "submission_metadata.json",
-        r#"{"created_at": "2040-01-21T04:00:00.365935-08:00", "users": [{"email": "ada@x"}],
-            "assignment": {"due_date": "2040-01-15T15:59:00.000000-08:00"}}"#,
-    );
-
-    install_read_only_grader(&course);
-    let root = env!("CARGO_MANIFEST_DIR");
-    let run = || {
-        let mut script = Command::new(format!("{root}/../../grading/gradescope/run_autograder"));
-        script.env("AUTOGRADER", course.path("")).env("TMPDIR", course.path(""));
-        let output = script.output().unwrap();
-        assert!(output.status.success(), "{}", crate::text(&output));
-        course.read("results/results.json")
-    };
-
-    assert!(run().contains("Gradescope marks it as late"));
-    course.write_term("extensions = { 'ada@x' = 1 }");
-    course.write("source/term.toml", course.read("term.toml"));
-    assert!(run().contains("5 days late, 2 more than the 3 late days"));
 }
 
 /// In New York, the clocks go back on Sunday, 4 November 2040.
@@ -174,7 +143,7 @@ fn the_hour_lost_at_the_end_of_daylight_saving_time_is_noted() {
 }
 
 /// Grades Ada's upload to Moodle, whose worksheet has this status and time.
-fn in_moodle(status: &str, time: &str) -> Course {
+fn grade_moodle_upload(status: &str, time: &str) -> Course {
     let course = Course::new();
     course.write(&format!("in/Ada Byron_5_assignsubmission_file/{SERVER}"), "work");
     let header = "Identifier,Full name,Email address,Status,Grade,Last modified (submission)";
@@ -185,13 +154,14 @@ fn in_moodle(status: &str, time: &str) -> Course {
 
 #[test]
 fn an_extension_in_moodle_is_listed_until_the_term_file_has_it() {
+    // By the term file, Ada is over four days late. Each of these statuses disagrees with that.
     for status in [
         "Submitted for grading - Extension granted until: 22 January 2040 11:59 PM",
         "Zur Bewertung abgegeben - Verlängert bis: 22. Januar 2040 23:59",
         "Submitted for grading - 3 hours late",
         "Submitted for grading",
     ] {
-        let course = in_moodle(status, "2040-01-20 10:37");
+        let course = grade_moodle_upload(status, "2040-01-20 10:37");
         assert!(course.notes("ada@x").contains("under `extensions`"), "{status}");
 
         course.write_term("extensions = { 'ada@x' = 7 }");
@@ -199,7 +169,8 @@ fn an_extension_in_moodle_is_listed_until_the_term_file_has_it() {
         assert!(!course.needs_a_look().contains("under `extensions`"), "{status}");
     }
 
-    let agreed = in_moodle("Submitted for grading - 4 days 10 hours late", "2040-01-20 10:37");
+    let agreed =
+        grade_moodle_upload("Submitted for grading - 4 days 10 hours late", "2040-01-20 10:37");
     assert_eq!(agreed.notes("ada@x"), "");
 }
 
@@ -209,7 +180,8 @@ fn an_extension_in_gradescope_is_listed() {
     course.write(&format!("in/submission_1/{SERVER}"), "work");
     course.write(
         "in/submission_metadata.yml",
-        "submission_1:\n  :submitters:\n  - :email: ada@x\n  :created_at: 2040-01-20 08:00:00.1 Z\n",
+        "submission_1:\n  :submitters:\n  - :email: ada@x\n  \
+         :created_at: 2040-01-20 08:00:00.1 Z\n",
     );
     course.write(
         "roster.csv",
@@ -228,7 +200,8 @@ fn an_extension_in_the_autograder_is_listed() {
     course.write(&format!("submission/{SERVER}"), "work");
     course.write(
         "submission_metadata.json",
-        r#"{"created_at": "2040-01-20T08:00:00Z", "assignment": {"due_date": "2040-01-15T23:59:00Z"},
+        r#"{"created_at": "2040-01-20T08:00:00Z",
+            "assignment": {"due_date": "2040-01-15T23:59:00Z"},
             "users": [{"email": "ada@x", "assignment": {"due_date": "2040-01-22T23:59:00Z"}}]}"#,
     );
 
@@ -239,9 +212,10 @@ fn an_extension_in_the_autograder_is_listed() {
     assert!(course.notes("submission").contains("counts it as on time"));
 }
 
+/// Moodle's times have no zone, so they are read in that of the deadline, whatever it is.
 #[test]
 fn local_times_follow_a_corrected_time_zone() {
-    let course = in_moodle("x", "2040-01-15 22:37");
+    let course = grade_moodle_upload("x", "2040-01-15 22:37");
     for zone in ["+09:00", "-04:00"] {
         course.write_term("");
         course.replace_in_term("00Z", &format!("00{zone}"));

@@ -21,8 +21,16 @@ fn submit_archive(course: &Course, name: &str, source: &str) {
 /// Adds an earlier assignment to the term file, with results in `first`.
 const LAB_1: &str = "[assignment.'Lab 1']\ndeadline = 2040-01-05T23:59:00Z\nresults = '@/first'";
 
-#[test]
-fn a_gradebook_of_canvas_comes_back_with_points_and_a_total() {
+/// The options with which [`canvas_class`] is graded.
+const WITH_CANVAS_ROSTER: &str = "--term @/term.toml --roster @/in/roster.csv";
+
+/// A download from Canvas, which names its files `STUDENT_[LATE_]USER-ID_FILE-ID_FILE`.
+///
+/// - Seán (`sob`) has 7 points and no late days left from lab 1. He sends two attempts and a PDF.
+/// - Eve (`eadams`) has an extension, and sends single files.
+/// - Kim sends nothing, but already has 55 points in Canvas.
+/// - A second Eve Adams is not in the roster, and neither is `evan`, who has an extension.
+fn canvas_class() -> Course {
     let course = Course::new();
     course.write_term(&format!("extensions = {{ 'Eve Adams' = 7, evan = 1 }}\n{LAB_1}"));
     course.write(
@@ -37,8 +45,6 @@ fn a_gradebook_of_canvas_comes_back_with_points_and_a_total() {
         r#"{"status":"graded","points":7,"late_days":3}"#,
     );
 
-    // Seán, who has no late days left, sends two attempts and a report. Eve sends single files, Kim
-    // sends nothing, and a second Eve Adams is not in the roster.
     submit_archive(&course, "obrienseán_LATE_11_500_labs.tar", "old");
     submit_archive(&course, "obrienseán_LATE_11_501_labs-1.tar", "new");
     course.write("in/obrienseán_LATE_11_502_report.pdf", "%PDF");
@@ -49,14 +55,34 @@ fn a_gradebook_of_canvas_comes_back_with_points_and_a_total() {
         include_str!("../../../../lab/handout/data/stubs/kvsrv/clerk.rs"),
     );
     submit_archive(&course, "adamseve_77_506_labs.tar", "a namesake");
+    course
+}
 
-    let printed = course.grade("--term @/term.toml --roster @/in/roster.csv");
+#[test]
+fn the_last_attempt_in_canvas_counts() {
+    let course = canvas_class();
+    course.grade(WITH_CANVAS_ROSTER);
+
+    // Canvas gives no time, so `LATE` counts as one day.
     assert_eq!(course.outcome("sob"), Outcome::late("new", 0).losing_percent(10));
     let notes = course.notes("sob");
     assert!(notes.contains("not obrienseán_LATE_11_500") && notes.contains("marks it as late"));
+}
+
+#[test]
+fn single_files_from_canvas_are_put_in_their_places() {
+    let course = canvas_class();
+    course.grade(WITH_CANVAS_ROSTER);
+
     assert_eq!(course.outcome("eadams"), Outcome::on_time("mine"));
     assert_eq!(course.read("out/eadams/submission/kvsrv/src/server/table.rs"), "table");
     assert!(course.notes("eadams").contains("clerk.rs is assumed to be kvsrv/src/clerk.rs"));
+}
+
+#[test]
+fn differences_from_the_roster_of_canvas_are_listed() {
+    let course = canvas_class();
+    let printed = course.grade(WITH_CANVAS_ROSTER);
 
     for remark in
         ["evan under `extensions`", "adamseve_77 is not in the roster", "found for: kim\n"]
@@ -65,6 +91,12 @@ fn a_gradebook_of_canvas_comes_back_with_points_and_a_total() {
         assert!(course.needs_a_look().contains(remark), "{remark}");
     }
     assert!(course.read("out/class.csv").contains("\n\"kim\",missing,,100.00,"));
+}
+
+#[test]
+fn a_gradebook_of_canvas_comes_back_with_points_and_a_total() {
+    let course = canvas_class();
+    course.grade(WITH_CANVAS_ROSTER);
 
     // The gradebook keeps Kim's points from Canvas, and escapes the formula in her name.
     course.pretend_graded("sob", 81.0);
@@ -118,6 +150,8 @@ fn an_export_of_gradescope_names_its_authors_and_times() {
         "---\nsubmission_1:\n  :submitters:\n{ada}  :created_at: 2040-01-17 08:00:00.1 Z\n\
          submission_2:\n  :submitters:\n{eve}{bob}  :created_at: 2040-01-15 08:00:00.1 Z\n"
     );
+
+    // Ada is two days late. Eve and Bob have submitted together, and in time.
     course.write("in/submission_metadata.yml", metadata);
     course.write(&format!("in/submission_1/{SERVER}"), "one");
     course.write("in/submission_2/server.rs", "two");
@@ -152,12 +186,20 @@ fn without_a_roster_names_are_guessed_and_the_guesses_are_noted() {
     course.write(&format!("in/kim/{SERVER}"), "another");
 
     course.grade("--term @/term.toml");
+
+    // Only one Ada Byron did lab 1, and used all late days there. So three days cost 30 %.
     assert_eq!(course.outcome("Ada_Byron_1301"), Outcome::late("a", 0).losing_percent(30));
     assert!(course.notes("Ada_Byron_1301").contains("In Lab 1, Ada_Byron_1234 is assumed"));
+
+    // Wei Li could be either of two students, so the late days of neither are charged.
     assert_eq!(course.outcome("Wei_Li_8"), Outcome::late("a", 3));
     assert!(course.notes("Wei_Li_8").contains("No result of Lab 1"));
+
+    // The extension applies although it spells her name in lower case.
     assert_eq!(course.outcome("Eve"), Outcome::on_time("a"));
     assert!(course.notes("Eve").contains("extension for eve"));
+
+    // Bob's attempts are ordered by their numbers, whereas Kim's have none.
     assert_eq!(course.outcome("bob@x").work, "tenth");
     assert_eq!(course.report("kim")["status"], "unreadable", "their order is unknown");
 }
@@ -179,6 +221,7 @@ fn commit_on_server(course: &Course, source: &str) {
 fn repositories_are_collected_from_a_list_of_urls() {
     let course = Course::new();
     let server = course.path("server").display().to_string();
+    // Eve's repository does not exist.
     course.write("urls.txt", format!("file://{server}/ada\nfile://{server}/eve.git\n"));
     let collect = || {
         course.run(
@@ -187,6 +230,7 @@ fn repositories_are_collected_from_a_list_of_urls() {
         )
     };
 
+    // The first collection clones the repository, and the second fetches the new commit.
     for source in ["first", "second"] {
         commit_on_server(&course, source);
         collect();

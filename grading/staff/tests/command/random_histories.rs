@@ -185,7 +185,7 @@ fn play_team(course: &Course, seed: u64) -> Bounds {
     for number in 0..=LAST_STEP {
         day = (day + random.below(3)).min(LAST_DAY_WITH_POINTS);
         let teammate = if number == LAST_STEP { 0 } else { random.choose(&[0, 1]) };
-        let winner = random.choose(&["ours", "theirs"]);
+        let conflict_side = random.choose(&["ours", "theirs"]);
         let step = if number == LAST_STEP { Pull } else { random.choose(&WEIGHTED_STEPS) };
 
         history.git(day, &format!("checkout {}", CLONES[teammate]));
@@ -195,9 +195,11 @@ fn play_team(course: &Course, seed: u64) -> Bounds {
                 history.git(day, "commit --all --allow-empty --message=x")
             }
             EditReadme => history.commit(day, "README.md", &number.to_string()),
-            Pull => history.git(day, &format!("merge --no-ff -X{winner} {}", CLONES[1 - teammate])),
+            Pull => history
+                .git(day, &format!("merge --no-ff -X{conflict_side} {}", CLONES[1 - teammate])),
         };
 
+        // Update the model. A later step on the same day replaces that day's archives.
         earned_by_clone[teammate] = earned(course, &history.folder);
         best_state = best_state.max(after_penalty(earned_by_clone[teammate], day));
         archives.insert(day.max(DEADLINE), earned_by_clone);

@@ -8,7 +8,8 @@ use crate::course::{Course, Outcome, SERVER};
 
 const RED: &str = "[teams]\nred = ['ada', 'bob']";
 
-/// The team is two days late, after its members have used these late days in two earlier labs.
+/// Grades the team `red`, which is two days late. `ada` and `bob` are the late days that each
+/// member has used in two earlier labs.
 fn late_team(ada: [u64; 2], bob: [u64; 2]) -> Course {
     let course = Course::new();
     let mut term = "arrived = { red = 2040-01-17T12:00:00Z }\n".to_owned();
@@ -33,10 +34,12 @@ fn late_team(ada: [u64; 2], bob: [u64; 2]) -> Course {
 
 #[test]
 fn a_team_has_the_late_days_that_all_its_members_have() {
+    // Each member has two late days left, which is enough.
     let course = late_team([1, 0], [0, 1]);
     assert_eq!(course.outcome("red"), Outcome::late("work", 2));
     assert_eq!(course.notes("red"), "");
 
+    // Ada has only one left, so the second day costs the whole team 10 %.
     let course = late_team([1, 1], [0, 1]);
     assert_eq!(course.outcome("red"), Outcome::late("work", 1).losing_percent(10));
     assert!(course.notes("red").contains("(ada 2, bob 1)"));
