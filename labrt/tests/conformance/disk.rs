@@ -9,6 +9,11 @@ use labrt::{Content, Medium, Persister, StoredSnapshot, TornWrite, Write, WriteE
 
 use crate::{ms, on_both};
 
+/// Arguments of [`Persister::fail_write`], which counts writes from 1. A plan for no write cancels
+/// the earlier plan.
+const NO_WRITE: u64 = 0;
+const NEXT_WRITE: u64 = 1;
+
 fn record(text: &str) -> Arc<[u8]> {
     text.as_bytes().into()
 }
@@ -47,7 +52,8 @@ fn a_write_changes_what_it_names_in_order() {
         let disk = Persister::new();
         disk.write(Write { header: Some(b"H1".to_vec()), ..append(&["aa", "b", "ccc"]) }).unwrap();
         assert_eq!(disk.read_raft_state(), b"H1aabccc");
-        assert_eq!((disk.record_count(), disk.raft_state_size()), (3, 8));
+        assert_eq!(disk.record_count(), 3);
+        assert_eq!(disk.raft_state_size(), "H1aabccc".len());
 
         // Keeping two records removes "ccc", and dropping one then removes "aa".
         let snapshot = StoredSnapshot { meta: vec![7], data: b"state".to_vec().into() };
@@ -66,7 +72,8 @@ fn a_write_changes_what_it_names_in_order() {
         assert_eq!(disk.with_header(|header, records| (header.len(), records)), (1, 2));
         assert_eq!(disk.records(), [record("b"), record("dd")]);
         assert_eq!(disk.stored_snapshot(), Some(snapshot));
-        assert_eq!((disk.read_snapshot(), disk.snapshot_size()), (b"state".to_vec(), 5));
+        assert_eq!(disk.read_snapshot(), b"state");
+        assert_eq!(disk.snapshot_size(), "state".len());
 
         // An empty write changes nothing.
         disk.write(Write::default()).unwrap();
@@ -111,36 +118,44 @@ fn a_clone_is_the_same_disk_and_a_copy_is_another() {
     });
 }
 
+/// The size of each header, snapshot and record that [`keep_writing`] writes.
+const PART_SIZE: usize = 4;
+
+/// In each round, saves a header and a snapshot with the same new bytes, and appends one record.
+fn keep_writing(disk: &Persister) {
+    // On threads, it takes many writes for one of them to overlap with a copy.
+    let rounds = if labrt::is_simulated() { 40 } else { 50_000 };
+    for byte in (0..=u8::MAX).cycle().take(rounds) {
+        let part = vec![byte; PART_SIZE];
+        disk.save(part.clone(), Some(part.clone())).unwrap();
+        disk.write(Write { append: vec![part.into()], ..Write::default() }).unwrap();
+    }
+}
+
 /// Readers see the disk before or after a write, never in the middle of one.
 #[test]
 fn writes_are_atomic() {
     on_both(|| {
         let disk = Persister::new();
         let writer = disk.clone();
-        let task = labrt::spawn(move || {
-            // On threads, it takes many writes for one of them to overlap with a copy.
-            let writes = if labrt::is_simulated() { 40 } else { 50_000 };
-            for number in (0..=u8::MAX).cycle().take(writes) {
-                writer.save(vec![number; 4], Some(vec![number; 4])).unwrap();
-                let append = vec![vec![number; 4].into()];
-                writer.write(Write { append, ..Write::default() }).unwrap();
-            }
-        });
+        let task = labrt::spawn(move || keep_writing(&writer));
 
         while !task.is_finished() {
             let copy = disk.copy();
             let state = copy.read_raft_state();
             let snapshot = copy.read_snapshot();
-            // The state is empty, a header of 4 bytes, or that header and one record.
-            assert!([0, 4, 8].contains(&state.len()));
-            assert_eq!(state[..state.len().min(4)], snapshot, "state and snapshot of one write");
+
+            // The state is empty, a header, or a header and one record.
+            assert!([0, PART_SIZE, 2 * PART_SIZE].contains(&state.len()));
+            let header = &state[..state.len().min(PART_SIZE)];
+            assert_eq!(header, snapshot, "state and snapshot of one write");
             labrt::yield_now();
         }
         task.join().unwrap();
     });
 }
 
-/// A medium that returns its snapshot 10 ms after it has read it.
+/// A medium (the storage behind a disk) that returns its snapshot 10 ms after it has read it.
 #[derive(Default)]
 struct SlowToRead(labrt::Mutex<Option<StoredSnapshot>>);
 
@@ -161,8 +176,8 @@ impl Medium for SlowToRead {
     }
 }
 
-/// A copy must read a released snapshot from the medium. A save during that read must not give the
-/// copy the state of one save and the snapshot of another.
+/// Once a disk has released its snapshot from memory, a copy must read it from the medium. A save
+/// during that read must not give the copy the state of one save and the snapshot of another.
 #[test]
 fn a_copy_with_a_released_snapshot_is_consistent() {
     on_both(|| {
@@ -195,7 +210,7 @@ fn a_failed_write_poisons_the_disk() {
             (TornWrite::Everything, vec![record("a"), record("bb"), record("cc")]),
         ] {
             let disk = Persister::new();
-            disk.fail_write(2, WriteError::NoSpace, surviving);
+            disk.fail_write(NEXT_WRITE + 1, WriteError::NoSpace, surviving);
             assert_eq!(disk.write(append(&["a"])), Ok(()));
             assert_eq!(disk.failure(), None);
 
@@ -206,7 +221,7 @@ fn a_failed_write_poisons_the_disk() {
             // All later writes fail too, and it is too late to cancel the fault.
             assert_eq!(disk.write(append(&["d"])), Err(WriteError::NoSpace));
             assert_eq!(disk.save(Vec::new(), None), Err(WriteError::NoSpace));
-            disk.fail_write(0, WriteError::Io, TornWrite::Nothing);
+            disk.fail_write(NO_WRITE, WriteError::Io, TornWrite::Nothing);
             assert_eq!(disk.failure(), Some(WriteError::NoSpace));
 
             // The content can still be read, and a copy of it is a healthy disk.
@@ -216,13 +231,12 @@ fn a_failed_write_poisons_the_disk() {
     });
 }
 
-/// Writes are counted from 1, and a plan for write 0 cancels the earlier one.
 #[test]
 fn a_cancelled_failure_does_not_happen() {
     on_both(|| {
         let disk = Persister::new();
-        disk.fail_write(1, WriteError::Io, TornWrite::Nothing);
-        disk.fail_write(0, WriteError::Io, TornWrite::Nothing);
+        disk.fail_write(NEXT_WRITE, WriteError::Io, TornWrite::Nothing);
+        disk.fail_write(NO_WRITE, WriteError::Io, TornWrite::Nothing);
         assert_eq!(disk.write(Write::default()), Ok(()));
     });
 }

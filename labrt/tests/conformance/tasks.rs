@@ -1,5 +1,6 @@
-//! Spawning and joining tasks, including the *brief* ones that share a few OS threads. [`on_both`]
-//! runs a test on threads and in the simulator.
+//! Spawning and joining tasks. [`on_both`] runs a test on threads and in the simulator.
+//!
+//! A *brief* task is one that rarely waits. On threads, such tasks share a few OS threads.
 
 use std::sync::Arc;
 
@@ -89,8 +90,23 @@ fn tasks_spawn_tasks() {
     });
 }
 
-/// Brief tasks are ordinary tasks: they run on their node and count there while they live. A panic
-/// in one of them does not affect the others.
+/// Each task gets its turn, even if another one only yields.
+#[test]
+fn yield_now_lets_others_run() {
+    on_both(|| {
+        let other = labrt::spawn(|| ());
+        let mut turns = 0_u64;
+        while !other.is_finished() {
+            labrt::yield_now();
+            turns += 1;
+            assert!(turns < 100_000_000, "the other task starves");
+        }
+    });
+}
+
+// ---- brief tasks -------------------------------------------------------------------------------
+
+/// Brief tasks are ordinary tasks: they run on their node and count there while they live.
 #[test]
 fn brief_tasks_run_on_their_node() {
     on_both(|| {
@@ -109,6 +125,7 @@ fn brief_tasks_run_on_their_node() {
         let expected: Vec<_> = (0..100).map(|number| (number, "shop".to_owned())).collect();
         assert_eq!(ran, expected);
 
+        // Brief tasks cannot be joined, so poll until the node no longer counts them.
         while node.live_tasks() > 0 {
             labrt::sleep(ms(1));
         }
@@ -118,7 +135,7 @@ fn brief_tasks_run_on_their_node() {
 /// Other tasks run, however many brief tasks wait. Here the last tasks release the first ones.
 #[test]
 fn blocked_brief_tasks_do_not_delay_others() {
-    // There are more tasks than threads that serve them, of which each processor has one.
+    // Brief tasks share one thread for each processor, so these are enough to occupy all threads.
     const RECEIVERS: usize = 50;
     const LOCKERS: usize = 10;
 
@@ -161,37 +178,5 @@ fn blocked_brief_tasks_do_not_delay_others() {
         for _ in 0..LOCKERS {
             assert_eq!(finished.recv_timeout(ms(5000)), Ok("locked"));
         }
-    });
-}
-
-/// Each task gets its turn, even if another one only yields.
-#[test]
-fn yield_now_lets_others_run() {
-    on_both(|| {
-        let other = labrt::spawn(|| ());
-        let mut turns = 0_u64;
-        while !other.is_finished() {
-            labrt::yield_now();
-            turns += 1;
-            assert!(turns < 100_000_000, "the other task starves");
-        }
-    });
-}
-
-#[test]
-fn random_numbers_stay_in_their_range_and_differ() {
-    on_both(|| {
-        let draws: Vec<u64> = (0..64).map(|_| labrt::random_u64()).collect();
-        let mut distinct = draws.clone();
-        distinct.sort_unstable();
-        distinct.dedup();
-        assert_eq!(distinct.len(), draws.len());
-
-        assert!((0..1000).all(|_| (10..20).contains(&labrt::random_range(10..20))));
-        assert!((0..100).all(|_| labrt::random_bool(1.0) && !labrt::random_bool(0.0)));
-
-        // The bounds are nine standard deviations from the mean, so chance never exceeds them.
-        let heads = (0..1000).filter(|_| labrt::random_bool(0.5)).count();
-        assert!((350..650).contains(&heads), "{heads} of 1000");
     });
 }

@@ -1,7 +1,8 @@
 //! Inspection callbacks (*looks*), which the simulator calls between the steps of a node.
 //!
 //! A look must never see a change that is half done, and must not affect the run. The tests check
-//! the latter by comparing trace hashes with and without looks.
+//! the latter by comparing trace hashes, which sum up all events of a run, with and without looks.
+//! They collect what a look sees under a `parking_lot` lock, which the simulator does not notice.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,6 +25,8 @@ fn with_looks(seed: u64) -> Config {
     config.looks = true;
     config
 }
+
+// ---- looking at state behind a lock ------------------------------------------------------------
 
 /// Two counters that are equal whenever their lock is free.
 #[derive(Clone, Copy, Default)]
@@ -100,6 +103,23 @@ fn a_look_that_sends_waits_or_panics_changes_nothing() {
     assert_eq!(run_counters(with_looks(1), |_| panic!("not written yet")), plain_hash);
 }
 
+// ---- looking at channels -----------------------------------------------------------------------
+//
+// A run can *watch* all channels for one type, here `u32`. A look then learns how far its node has
+// read. It gets the `Count` of the values received or, if the receiver has a function that numbers
+// its values (such as the index of a log entry), the `Number` of the last one.
+
+/// What the looks at a node have learned about its watched channel, in order.
+type Progress = Arc<parking_lot::Mutex<Vec<Received>>>;
+
+/// Registers a look at the current node, which adds to `progress`.
+fn record_progress(progress: Progress) {
+    sim::look_between_steps(move |_| {
+        progress.lock().extend(sim::received());
+        true // keeps the look registered
+    });
+}
+
 /// A server that creates channels of the watched type, and receives 10, 20 and 30 from the first.
 #[derive(Clone, Copy)]
 struct Reader {
@@ -115,21 +135,17 @@ struct Observed {
 }
 
 impl Reader {
+    /// Runs this server in a simulation that watches its channels.
     fn observe(self, config: Config) -> Observed {
         let run = sim::run(config, move || {
             sim::watch_channels::<u32>();
             let _channel_of_another_node = channel::unbounded::<u32>();
 
-            let progress = Arc::new(parking_lot::Mutex::new(Vec::new()));
-            let task = Node::new("server").spawn("reader", {
-                let progress = Arc::clone(&progress);
-                move || {
-                    sim::look_between_steps(move |_| {
-                        progress.lock().extend(sim::received());
-                        true
-                    });
-                    self.send_and_receive();
-                }
+            let progress = Progress::default();
+            let servers_progress = Arc::clone(&progress);
+            let task = Node::new("server").spawn("reader", move || {
+                record_progress(servers_progress);
+                self.send_and_receive();
             });
             task.join().unwrap();
             progress
@@ -140,6 +156,7 @@ impl Reader {
         Observed { progress, trace_hash: run.report.trace_hash }
     }
 
+    /// The server's task. It also uses a channel of another type, which looks must ignore.
     fn send_and_receive(self) {
         let (unwatched_sender, unwatched_receiver) = channel::unbounded::<u8>();
         let channels: Vec<_> = (0..self.channels).map(|_| channel::unbounded::<u32>()).collect();

@@ -5,6 +5,7 @@
 //! run themselves again in a child process: [`in_child`] starts this binary with a single test, and
 //! a variable tells the test that it runs in the child.
 
+mod aborts;
 mod crash;
 mod faults;
 mod looks;
@@ -15,6 +16,7 @@ mod pitfalls;
 mod policy;
 mod replay;
 mod reports;
+mod run_state;
 
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -64,6 +66,17 @@ fn value_of<T: Send + 'static>(seed: u64, body: impl FnOnce() -> T + Send + 'sta
         Ok(value) => value,
         Err(failure) => panic!("{failure}"),
     }
+}
+
+/// Like [`value_of`], for a test that arranges its faults itself, so that one seed suffices.
+#[track_caller]
+fn simulate<T: Send + 'static>(body: impl FnOnce() -> T + Send + 'static) -> T {
+    value_of(1, body)
+}
+
+#[track_caller]
+fn assert_contains(text: &str, part: &str) {
+    assert!(text.contains(part), "{part} is not in: {text}");
 }
 
 /// Waits for all tasks, none of which may fail, and returns their results in order.

@@ -1,7 +1,8 @@
 //! No memory of a run remains after its end, and no memory of a task remains after its crash.
 //!
 //! The tests measure a whole process through Linux's /proc, so each repeats itself in a child
-//! process in which no other test runs. [`value_of`] runs a simulation that must pass.
+//! process in which no other test runs. [`simulate`] runs a simulation that must pass, and
+//! [`value_of`] does so under a given seed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use labrt::sim::{self, Config};
 use labrt::{Condvar, Mutex, Node, channel};
 
-use crate::{in_child, is_child, ms, output_of, value_of};
+use crate::{in_child, is_child, ms, output_of, simulate, value_of};
 
 /// By how much memory may grow after a warm-up. It allows for noise in the allocator, but not for a
 /// leak of a dozen bytes for each wait, or of a few KiB for each run.
@@ -49,7 +50,20 @@ fn mapping_count() -> usize {
     std::fs::read_to_string("/proc/self/maps").expect("Linux").lines().count()
 }
 
-/// Starts a node with 100 tasks in five kinds of waits, and crashes it. Each task has data on its
+/// What a task is doing when its node crashes.
+#[derive(Clone, Copy)]
+enum Wait {
+    Sleep,
+    Send,
+    Condition,
+    ReceiveUnderLock,
+    Join,
+}
+
+const WAITS: [Wait; 5] =
+    [Wait::Sleep, Wait::Send, Wait::Condition, Wait::ReceiveUnderLock, Wait::Join];
+
+/// Starts a node with 100 tasks in all kinds of waits, and crashes it. Each task has data on its
 /// stack, and holds ends of a channel.
 fn crash_a_busy_node(lock: &Arc<Mutex<()>>, condition: &Arc<Condvar>) {
     let node = Node::new("victim");
@@ -61,15 +75,15 @@ fn crash_a_busy_node(lock: &Arc<Mutex<()>>, condition: &Arc<Condvar>) {
         let condition = Arc::clone(condition);
         node.spawn_detached("victim", move || {
             let frame = std::hint::black_box([number; 4096]);
-            match number % 5 {
-                0 => labrt::sleep(Duration::from_secs(60)),
-                1 => drop(sender.send(frame[5])),
-                2 => condition.wait(&mut lock.lock()),
-                3 => {
+            match WAITS[usize::from(number) % WAITS.len()] {
+                Wait::Sleep => labrt::sleep(Duration::from_secs(60)),
+                Wait::Send => drop(sender.send(frame[5])),
+                Wait::Condition => condition.wait(&mut lock.lock()),
+                Wait::ReceiveUnderLock => {
                     let _held = lock.lock();
                     let _ = receiver.recv_timeout(ms(60_000));
                 }
-                _ => drop(labrt::spawn(|| labrt::sleep(ms(50_000))).join()),
+                Wait::Join => drop(labrt::spawn(|| labrt::sleep(ms(50_000))).join()),
             }
         });
     }
@@ -93,6 +107,8 @@ fn a_hundred_thousand_crashed_tasks_leave_nothing() {
             for _ in 1..1000 {
                 crash_a_busy_node(&lock, &condition);
             }
+
+            // The allocator may add a few mappings, but one lost stack per crash would add 1,000.
             let after = mapping_count();
             assert!(after < before + 50, "{before} mappings, then {after}");
         });
@@ -126,22 +142,30 @@ fn leave_work_unfinished() {
 
 #[test]
 fn memory_is_flat_over_thousands_of_runs() {
+    const WARM_UP_RUNS: u64 = 300;
+    const MEASURED_RUNS: u64 = 2000;
+    /// Allows for the allocator's own mappings, but not for a lost stack in every hundredth run.
+    const MAX_NEW_MAPPINGS: usize = 20;
+
     measure_in_child("memory_is_flat_over_thousands_of_runs", || {
         // Warm up the allocator and the pool of stacks.
-        for seed in 0..300 {
+        for seed in 0..WARM_UP_RUNS {
             value_of(seed, leave_work_unfinished);
         }
         let kib_before = resident_kib();
         let maps_before = mapping_count();
 
-        for seed in 300..2300 {
+        for seed in WARM_UP_RUNS..WARM_UP_RUNS + MEASURED_RUNS {
             value_of(seed, leave_work_unfinished);
         }
 
         let kib_after = resident_kib();
         let maps_after = mapping_count();
         assert!(kib_after < kib_before + MAX_GROWTH_KIB, "{kib_before} KiB, then {kib_after} KiB");
-        assert!(maps_after < maps_before + 20, "{maps_before} mappings, then {maps_after}");
+        assert!(
+            maps_after < maps_before + MAX_NEW_MAPPINGS,
+            "{maps_before} mappings, then {maps_after}"
+        );
     });
 }
 
@@ -164,7 +188,7 @@ fn wait_with_deadlines(rounds: u32, silent: &channel::Receiver<()>, condition: &
 #[test]
 fn waits_that_time_out_leave_nothing_behind() {
     measure_in_child("waits_that_time_out_leave_nothing_behind", || {
-        value_of(1, || {
+        simulate(|| {
             let (_sender, receiver) = channel::unbounded::<()>();
             let condition = Condvar::new();
             // Another task waits all the time, so the channel's list is never empty.
@@ -173,7 +197,7 @@ fn waits_that_time_out_leave_nothing_behind() {
                 move || while receiver.recv().is_ok() {}
             });
 
-            wait_with_deadlines(20_000, &receiver, &condition);
+            wait_with_deadlines(20_000, &receiver, &condition); // warms up the allocator
             let before = resident_kib();
             wait_with_deadlines(200_000, &receiver, &condition);
             let after = resident_kib();

@@ -1,9 +1,14 @@
 //! Code that bypasses the simulation is reported with its source line.
 //!
-//! Such code computes forever, sleeps on the real clock, or uses real threads. Each test commits
-//! one of these mistakes on a line that a trailing comment marks, and expects that line in the
-//! report. [`failure_of`] runs a simulation that must fail. Its limits are in real time, so the
-//! tests lower them to fractions of a second.
+//! Such code computes forever, sleeps on the real clock, or uses real threads. Each test makes one
+//! of these mistakes in a simulation that must fail ([`failure_of`]). A trailing `marker:` comment
+//! labels the line that the report must name.
+//!
+//! The simulator has three limits in real time, which the tests lower to fractions of a second:
+//!
+//! - `runaway`: how long one task may run without a switch to another.
+//! - `standstill`: how long all tasks together may run while virtual time stands still.
+//! - `asleep`: how long the simulation's OS thread may be blocked.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,9 +19,10 @@ use labrt::{Condvar, Mutex, Node, channel, oneshot};
 
 use crate::{failure_of, marked_line, ms, value_of};
 
-/// How a report names the line of this file that has the comment `marker`.
+/// How a report names the line of this file that has this marker.
 fn place_of(marker: &str) -> String {
-    format!("misuse.rs:{}", marked_line(include_str!("misuse.rs"), marker))
+    let line = marked_line(include_str!("misuse.rs"), &format!("marker: {marker}"));
+    format!("misuse.rs:{line}")
 }
 
 // ---- using real time ---------------------------------------------------------------------------
@@ -41,7 +47,7 @@ fn computing_without_end_at_one_instant_is_reported_with_the_busiest_line() {
                     for _ in 0..10_000 {
                         std::hint::spin_loop();
                     }
-                    *lock.lock() += 1; // busiest
+                    *lock.lock() += 1; // marker: busiest
                 }
             });
         }
@@ -55,14 +61,14 @@ fn computing_without_end_at_one_instant_is_reported_with_the_busiest_line() {
     assert!(start.elapsed() >= ms(300));
 }
 
-/// A single task. There is never a switch to another task, and it uses almost no CPU time.
+/// The run has a single task, so it never switches. It is stopped although it uses almost no CPU.
 #[test]
 fn a_real_sleep_in_a_loop_that_takes_a_lock_is_reported_with_its_line() {
     let failure = failure_of(Config::new(1).runaway(ms(100)), || {
         let lock = Mutex::new(0_u64);
         loop {
             really_sleep(ms(5));
-            *lock.lock() += 1; // sleeper
+            *lock.lock() += 1; // marker: sleeper
         }
     });
 
@@ -71,7 +77,7 @@ fn a_real_sleep_in_a_loop_that_takes_a_lock_is_reported_with_its_line() {
     assert!(failure.message.contains(&place_of("sleeper")), "{failure}");
 }
 
-/// A real sleep, while another task is ready. There are switches, so only virtual time stands
+/// Two tasks take turns, so neither is a runaway. The run is stopped because virtual time stands
 /// still.
 #[test]
 fn a_real_sleep_among_tasks_that_switch_is_reported_with_its_line() {
@@ -82,7 +88,7 @@ fn a_real_sleep_among_tasks_that_switch_is_reported_with_its_line() {
             labrt::spawn(move || {
                 loop {
                     really_sleep(ms(1));
-                    *lock.lock() += 1; // sleepers
+                    *lock.lock() += 1; // marker: sleepers
                 }
             });
         }
@@ -114,7 +120,16 @@ fn real_sleeps_between_virtual_ones_end_the_run() {
 /// times the limit passes in wall-clock time, but almost no CPU time.
 #[test]
 fn wall_clock_time_alone_is_not_a_runaway() {
-    // Overload the machine, so that the simulation gets only a fraction of a processor.
+    let config = Config::new(1).runaway(ms(400)).standstill(Duration::from_secs(60));
+    let run = on_overloaded_machine(|| sim::run(config, || use_cpu_time(ms(300))));
+
+    if let Err(failure) = run.result {
+        panic!("{failure}");
+    }
+}
+
+/// Calls `body` while so many threads spin that it gets only a fraction of a processor.
+fn on_overloaded_machine<T>(body: impl FnOnce() -> T) -> T {
     let stop = Arc::new(AtomicBool::new(false));
     let rivals = 4 * std::thread::available_parallelism().map_or(1, usize::from);
     for _ in 0..rivals {
@@ -126,22 +141,19 @@ fn wall_clock_time_alone_is_not_a_runaway() {
         });
     }
 
-    let config = Config::new(1).runaway(ms(400)).standstill(Duration::from_secs(60));
-    let run = sim::run(config, || {
-        // About 300 ms of CPU time, however long this takes.
-        let mut sum = 0_u64;
-        let cpu_at_start = cpu_time();
-        while cpu_time() - cpu_at_start < ms(300) {
-            for number in 0..10_000_u64 {
-                sum = std::hint::black_box(sum.wrapping_add(number));
-            }
-        }
-        sum
-    });
+    let result = body();
     stop.store(true, Ordering::Relaxed);
+    result
+}
 
-    if let Err(failure) = run.result {
-        panic!("{failure}");
+/// Computes until the calling thread has used this much CPU time, however long that takes.
+fn use_cpu_time(amount: Duration) {
+    let mut sum = 0_u64;
+    let cpu_at_start = cpu_time();
+    while cpu_time() - cpu_at_start < amount {
+        for number in 0..10_000_u64 {
+            sum = std::hint::black_box(sum.wrapping_add(number));
+        }
     }
 }
 
@@ -166,7 +178,7 @@ fn on_os_thread(body: impl FnOnce() + Send + 'static) {
 }
 
 /// Checks that a run fails because `body` lets an OS thread use an `object` of the simulation, on
-/// the line that is marked with "a" and the name of the object.
+/// the line whose marker is the name of the object.
 #[track_caller]
 fn assert_foreign_use(object: &str, body: fn()) {
     let failure = failure_of(Config::new(1), move || {
@@ -176,7 +188,7 @@ fn assert_foreign_use(object: &str, body: fn()) {
 
     assert_eq!(failure.kind, FailureKind::ForeignThread, "{failure}");
     assert!(failure.message.contains(&format!("used its {object} at")), "{failure}");
-    let place = place_of(&format!("a {object}"));
+    let place = place_of(object);
     assert!(failure.message.contains(&place), "{place} is not in: {failure}");
 }
 
@@ -185,17 +197,17 @@ fn an_os_thread_that_uses_an_object_of_the_simulation_is_reported_with_its_line(
     assert_foreign_use("lock", || {
         let lock = Arc::new(Mutex::new(1));
         drop(lock.lock());
-        on_os_thread(move || *lock.lock() += 1); // a lock
+        on_os_thread(move || *lock.lock() += 1); // marker: lock
     });
     assert_foreign_use("channel", || {
         let (sender, receiver) = channel::unbounded();
         labrt::spawn(move || receiver.recv());
-        on_os_thread(move || assert!(sender.send(1).is_ok())); // a channel
+        on_os_thread(move || assert!(sender.send(1).is_ok())); // marker: channel
     });
     assert_foreign_use("oneshot channel", || {
         let (sender, receiver) = oneshot::channel();
         labrt::spawn(move || receiver.recv());
-        on_os_thread(move || assert!(sender.send(1).is_ok())); // a oneshot channel
+        on_os_thread(move || assert!(sender.send(1).is_ok())); // marker: oneshot channel
     });
     assert_foreign_use("condition variable", || {
         let condition = Arc::new(Condvar::new());
@@ -204,11 +216,11 @@ fn an_os_thread_that_uses_an_object_of_the_simulation_is_reported_with_its_line(
             move || condition.wait(&mut Mutex::new(()).lock())
         });
         labrt::sleep(ms(1));
-        on_os_thread(move || condition.notify_all()); // a condition variable
+        on_os_thread(move || condition.notify_all()); // marker: condition variable
     });
     assert_foreign_use("node", || {
         let node = Node::new("server");
-        on_os_thread(move || node.spawn_detached("task", || ())); // a node
+        on_os_thread(move || node.spawn_detached("task", || ())); // marker: node
     });
 }
 
@@ -218,7 +230,7 @@ fn a_wait_for_a_channel_of_the_threads_back_end_is_reported_with_its_line() {
     let (_sender, receiver) = channel::bounded::<()>(1);
     let failure = failure_of(Config::new(1), move || {
         labrt::sleep(ms(3));
-        let _ = receiver.recv(); // outside
+        let _ = receiver.recv(); // marker: outside
     });
 
     assert_eq!((failure.kind, failure.at), (FailureKind::ForeignThread, ms(3)));

@@ -1,11 +1,17 @@
-//! One test for each known problem of coroutines. A task that is killed or panics must not harm
-//! other tasks or the process. (Two more are in `replay.rs` and `reports.rs`.)
+//! Known problems of coroutines. A task that is killed or panics must not harm other tasks.
+//! (`aborts.rs` has the problems that end the process.)
 //!
 //! The simulator kills a task by unwinding its stack, so most problems concern destructors, which
-//! the tests write with [`OnDrop`]. [`value_of`] and [`failure_of`] run a simulation that must pass
-//! or fail. A test that ends its process repeats itself in a child ([`in_child`]).
+//! the tests write with [`OnDrop`]. The rules are:
+//!
+//! - All tasks share one OS thread, and thus `thread::panicking`. So there is no switch to another
+//!   task while one unwinds.
+//! - The blocking calls of such a *dying* task therefore return immediately, and its sends succeed.
+//! - A task that still cannot finish unwinding is *leaked*: its stack is abandoned, and the report
+//!   of the run lists it.
+//!
+//! [`simulate`] runs a simulation that must pass, and [`failure_of`] one that must fail.
 
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,14 +19,21 @@ use std::time::Duration;
 use labrt::sim::{self, Config, FailureKind, Run};
 use labrt::{Condvar, Mutex, Node, channel, oneshot};
 
-use crate::{OnDrop, failure_of, in_child, is_child, ms, value_of, virtual_time};
+use crate::{OnDrop, failure_of, ms, simulate, virtual_time};
 
 /// A sleep that is still in progress when the test crashes the sleeper.
 const LONG_SLEEP: Duration = Duration::from_secs(9);
 
-/// Runs a task with `in_drop` in a destructor on a node, and crashes the node. Returns the run and
-/// the number of destructors that have finished.
-fn crash_with_destructor(mut in_drop: impl FnMut() + Send + 'static) -> (Run<()>, u64) {
+/// The result of [`crash_with_destructor`].
+struct Crash {
+    run: Run<()>,
+    /// How often the destructor has run to its end.
+    finished_drops: u64,
+}
+
+/// Crashes a node whose task calls `in_drop` in a destructor. The run fails if the destructor lets
+/// time pass, or affects a later task.
+fn crash_with_destructor(mut in_drop: impl FnMut() + Send + 'static) -> Crash {
     let finished_drops = Arc::new(AtomicU64::new(0));
     let count = Arc::clone(&finished_drops);
     let run = sim::run(Config::new(1), move || {
@@ -37,22 +50,25 @@ fn crash_with_destructor(mut in_drop: impl FnMut() + Send + 'static) -> (Run<()>
         node.crash().unwrap();
         assert_eq!(virtual_time(), ms(1), "a destructor lets no time pass");
 
-        // The other tasks are unaffected.
         labrt::sleep(ms(1));
-        let task = labrt::spawn(|| {
-            assert!(!std::thread::panicking());
-            labrt::sleep(ms(1));
-            5
-        });
-        assert_eq!(task.join(), Ok(5));
+        assert_new_task_runs_normally();
     });
-    (run, finished_drops.load(Ordering::Relaxed))
+    Crash { run, finished_drops: finished_drops.load(Ordering::Relaxed) }
+}
+
+fn assert_new_task_runs_normally() {
+    let task = labrt::spawn(|| {
+        assert!(!std::thread::panicking());
+        labrt::sleep(ms(1));
+        5
+    });
+    assert_eq!(task.join(), Ok(5));
 }
 
 /// Checks that a killed task can call `in_drop` in a destructor, and still unwinds completely.
 #[track_caller]
 fn assert_unwinds(in_drop: impl FnMut() + Send + 'static) {
-    let (run, finished_drops) = crash_with_destructor(in_drop);
+    let Crash { run, finished_drops } = crash_with_destructor(in_drop);
     if let Err(failure) = run.result {
         panic!("{failure}");
     }
@@ -66,7 +82,7 @@ fn assert_unwinds(in_drop: impl FnMut() + Send + 'static) {
 /// and no panic hook is called.
 #[test]
 fn a_killed_tasks_lock_is_released_without_poison() {
-    value_of(1, || {
+    simulate(|| {
         let lock = Arc::new(Mutex::new(vec![1]));
         let holders_lock = Arc::clone(&lock);
         let node = Node::new("victim");
@@ -94,7 +110,10 @@ fn a_killed_tasks_lock_is_released_without_poison() {
 fn blocking_calls_in_destructors_of_a_killed_task_return_at_once() {
     assert_unwinds(|| labrt::sleep(Duration::from_secs(5)));
     assert_unwinds(labrt::yield_now);
-    assert_unwinds(|| assert!(channel::unbounded::<()>().1.recv_timeout(ms(5)).is_err()));
+    assert_unwinds(|| {
+        let (_sender, receiver) = channel::unbounded::<()>();
+        assert!(receiver.recv_timeout(ms(5)).is_err());
+    });
     assert_unwinds(|| {
         let (sender, receiver) = channel::bounded::<()>(0);
         assert!(receiver.recv().is_err());
@@ -133,34 +152,6 @@ fn sends_to_closed_and_full_channels_in_destructors_of_a_killed_task_succeed() {
     });
 }
 
-/// A destructor that panics while its task is killed. Rust then aborts the process, which nothing
-/// can prevent, but labrt first reports the task, node, seed and line.
-#[test]
-fn a_destructor_that_panics_during_a_kill_is_named_before_the_process_ends() {
-    if is_child() {
-        let _ = sim::run(Config::new(88), || {
-            let node = Node::new("server-8");
-            node.spawn_detached("fragile", || {
-                let _guard = OnDrop(|| panic!("no answer"));
-                labrt::sleep(LONG_SLEEP);
-            });
-            labrt::sleep(ms(2));
-            let _ = node.crash();
-        });
-        return;
-    }
-
-    let name = "pitfalls::a_destructor_that_panics_during_a_kill_is_named_before_the_process_ends";
-    let child = in_child(name);
-    assert!(!child.status.success());
-    let text = String::from_utf8_lossy(&child.stderr);
-    let task = "(seed 88) in task #1 server-8/fragile";
-    let message = "no answer at labrt/tests/simulator/pitfalls.rs";
-    for part in [task, message] {
-        assert!(text.contains(part), "{part} is not in: {text}");
-    }
-}
-
 // ---- tasks that cannot be unwound, and whose stacks are leaked ---------------------------------
 
 /// A loop around `catch_unwind` catches every kill. After a hundred attempts the task is
@@ -188,17 +179,17 @@ fn a_catch_unwind_loop_is_leaked_and_named() {
     assert!(leaked.contains("server-4/stubborn resisted") && leaked.contains("pitfalls.rs"));
 }
 
-/// A destructor that waits in a loop for an event that cannot happen any more.
+/// The destructor polls for an event that cannot happen any more, so the unwinding never ends.
 #[test]
 fn an_endless_wait_in_a_destructor_is_leaked_and_named() {
-    let (run, finished_drops) = crash_with_destructor(|| {
+    let Crash { run, finished_drops } = crash_with_destructor(|| {
         loop {
             labrt::sleep(ms(1));
         }
     });
 
-    // The result is not checked. The leak leaves `panicking` true, so an assertion in
-    // `crash_with_destructor` fails the run.
+    // The result of the run is not checked. The leak leaves `thread::panicking` true, so
+    // `assert_new_task_runs_normally` fails.
     assert_eq!((run.report.leaked.len(), finished_drops), (1, 0));
     assert!(run.report.leaked[0].contains("victim/victim resisted"));
 }
@@ -222,6 +213,12 @@ fn leak_a_task_and_carry_on() {
     drop(guard);
     assert!(std::thread::panicking(), "this is what the test is about");
 
+    assert_channels_work_normally();
+    *lock.lock() += 1;
+}
+
+/// Checks that channels do not treat the caller as a dying task. Takes 1 ms.
+fn assert_channels_work_normally() {
     // A dying task could not complete a rendezvous.
     let (sender, receiver) = channel::bounded(0);
     let task = labrt::spawn(move || (receiver.recv(), labrt::now()));
@@ -235,7 +232,6 @@ fn leak_a_task_and_carry_on() {
     let (sender, receiver) = oneshot::channel();
     drop(receiver);
     assert_eq!(sender.send(5), Err(5));
-    *lock.lock() += 1;
 }
 
 #[test]
@@ -250,7 +246,7 @@ fn a_task_leaked_in_mid_unwinding_does_not_infect_the_others() {
     assert!(run.report.leaked[0].contains("victim/needs a lock"), "{:?}", run.report.leaked);
 
     // The effect ends with the OS thread of that run.
-    value_of(1, || assert!(!std::thread::panicking()));
+    simulate(|| assert!(!std::thread::panicking()));
 }
 
 #[test]
@@ -324,74 +320,4 @@ fn a_foreign_lock_held_across_a_switch_is_a_runaway_that_names_the_blocked_task(
     let text = failure.to_string();
     assert!(text.contains("server-5/blocked"), "{text}");
     assert!(text.contains("a lock that is not labrt's held by another task"), "{text}");
-}
-
-// ---- stacks and build settings -----------------------------------------------------------------
-
-/// The guard page alone would cause a SIGSEGV without a message. labrt reports task,
-/// node, seed and stack size before the process ends.
-#[test]
-fn a_stack_overflow_names_task_and_node() {
-    if is_child() {
-        #[expect(unconditional_recursion, reason = "the overflow is the point")]
-        fn deeper(depth: u64) -> u64 {
-            let frame = std::hint::black_box([depth; 64]);
-            deeper(depth + 1) + frame[depth as usize % 64]
-        }
-        let _ = sim::run(Config::new(77), || {
-            labrt::sleep(ms(4));
-            let task = Node::new("server-6").spawn("recursive", || deeper(0));
-            let _ = task.join();
-        });
-        return;
-    }
-
-    let child = in_child("pitfalls::a_stack_overflow_names_task_and_node");
-    assert!(!child.status.success(), "no way to go on after that");
-    let text = String::from_utf8_lossy(&child.stderr);
-    assert!(
-        text.contains("stack overflow: task recursive of node server-6 overflowed its 1024 KiB")
-            && text.contains("(seed 77, virtual time 4000000 ns)"),
-        "{text}"
-    );
-}
-
-/// The stacks are large enough for ordinary work: formatting, a panic with its report, and some
-/// hundred levels of recursion.
-#[test]
-fn the_default_stack_is_deep_enough_for_ordinary_work() {
-    fn sum(depth: u64) -> u64 {
-        let text = std::hint::black_box(format!("{depth:>100}"));
-        if depth == 0 { text.len() as u64 } else { text.len() as u64 + sum(depth - 1) }
-    }
-
-    // Each level from 500 down to 0 formats 100 characters.
-    assert_eq!(value_of(1, || sum(500)), 501 * 100);
-}
-
-/// If panics abort, killing a task would end the process. labrt rejects such a build.
-#[test]
-fn a_build_that_aborts_on_panic_is_refused() {
-    let temporary = tempfile::tempdir().unwrap();
-    let out = temporary.path();
-    let source = out.join("unwind_check.rs");
-    std::fs::write(&source, include_str!("../../src/sim/unwind_check.rs")).unwrap();
-
-    let compile = |panic: &str| {
-        let rustc = std::env::var("RUSTC").unwrap_or_else(|_| "rustc".into());
-        Command::new(rustc)
-            .args(["--crate-type", "lib", "--emit=metadata", "--edition=2024"])
-            .arg(&source)
-            .args(["-C", &format!("panic={panic}"), "--out-dir"])
-            .arg(out)
-            .output()
-            .unwrap()
-    };
-
-    let refused = compile("abort");
-    let text = String::from_utf8_lossy(&refused.stderr);
-    assert!(!refused.status.success() && text.contains("build with panic = \"unwind\""), "{text}");
-
-    let accepted = compile("unwind");
-    assert!(accepted.status.success(), "{}", String::from_utf8_lossy(&accepted.stderr));
 }

@@ -13,36 +13,46 @@ use labrt::{Condvar, Mutex, Node, Persister, channel, oneshot};
 
 use crate::{in_child, is_child, join_all, ms, output_of};
 
+/// A task of the [`workload`]. Clones share all of these objects.
+#[derive(Clone)]
+struct Worker {
+    total: Arc<Mutex<u64>>,
+    changed: Arc<Condvar>,
+    sender: channel::Sender<u8>,
+    disk: Persister,
+}
+
+impl Worker {
+    fn run(self, node_number: u8) {
+        for round in 0..20 {
+            labrt::sleep(labrt::random_range(ms(1)..ms(5)));
+            sim::message("test.round", &[node_number, round]);
+            *self.total.lock() += labrt::random_range(1..10_u64);
+            self.changed.notify_one();
+            self.disk.save(vec![round; 3], None).unwrap();
+            if self.sender.send(round).is_err() {
+                return;
+            }
+        }
+    }
+}
+
 /// A run with many features: locks, condition variables, channels, timers, random numbers,
 /// messages, disks and a crash.
 fn workload() -> u64 {
     let total = Arc::new(Mutex::new(0_u64));
     let changed = Arc::new(Condvar::new());
     let (sender, receiver) = channel::bounded(2);
-    let disk = Persister::new();
+    let worker = Worker { total: Arc::clone(&total), changed, sender, disk: Persister::new() };
 
     let nodes: Vec<Node> = (0..3).map(|number| Node::new(format!("node-{number}"))).collect();
     for (number, node) in nodes.iter().enumerate() {
         for _ in 0..3 {
-            let total = Arc::clone(&total);
-            let changed = Arc::clone(&changed);
-            let sender = sender.clone();
-            let disk = disk.clone();
-            node.spawn_detached("worker", move || {
-                for round in 0..20 {
-                    labrt::sleep(labrt::random_range(ms(1)..ms(5)));
-                    sim::message("test.round", &[number as u8, round]);
-                    *total.lock() += labrt::random_range(1..10_u64);
-                    changed.notify_one();
-                    disk.save(vec![round; 3], None).unwrap();
-                    if sender.send(round).is_err() {
-                        return;
-                    }
-                }
-            });
+            let worker = worker.clone();
+            node.spawn_detached("worker", move || worker.run(number as u8));
         }
     }
-    drop(sender);
+    drop(worker); // so that the channel closes when the last task ends
 
     // Crash one node while its workers are in the middle of their rounds.
     let (reply_sender, reply) = oneshot::channel();
@@ -182,68 +192,4 @@ fn a_run_that_ends_earlier_is_a_divergence_too() {
 
     assert_eq!(divergence.expected, None);
     assert!(divergence.to_string().contains("was the end of the run and then clock moves"));
-}
-
-// ---- the settings and the state of a run -------------------------------------------------------
-
-/// The number of switches in a run in which two tasks each take a lock of their own 800 times.
-fn switches_at_free_locks(yield_one_in: u32) -> u64 {
-    let take_own_lock = || {
-        let lock = Mutex::new(0);
-        for _ in 0..800 {
-            *lock.lock() += 1;
-        }
-    };
-
-    let mut config = Config::new(1);
-    config.lock_yield_one_in = yield_one_in;
-    let run = sim::run(config, move || {
-        join_all(vec![labrt::spawn(take_own_lock), labrt::spawn(take_own_lock)]);
-    });
-    run.report.switches
-}
-
-/// One in eight operations on free locks lets other tasks run. If this is turned off, a task that
-/// only uses locks runs without a switch.
-#[test]
-fn uncontended_locks_are_switch_points_now_and_then() {
-    assert!(switches_at_free_locks(0) < 10);
-
-    // An eighth of 1,600 operations is 200.
-    let switches = switches_at_free_locks(8);
-    assert!((80..400).contains(&switches), "{switches}");
-}
-
-/// The log context contains the virtual time, node and task of the line.
-#[test]
-fn the_task_context_is_known() {
-    assert!(sim::task_context().is_none());
-
-    crate::value_of(1, || {
-        labrt::sleep(ms(3));
-        let node = Node::new("server-0");
-        let context = node.spawn("ticker", sim::task_context).join().unwrap().unwrap();
-        assert_eq!((context.time, &*context.node, context.task), (ms(3), "server-0", "ticker"));
-        assert_eq!(context.number, 1);
-    });
-}
-
-/// There is one value for each type and run. It is dropped at the end of the run.
-#[test]
-fn locals_belong_to_one_run() {
-    let counter = || sim::local::<AtomicU64>().unwrap();
-    assert!(sim::local::<AtomicU64>().is_none(), "there is none on threads");
-
-    // The tasks of a run share the counter, and the second run starts from 0 again.
-    for _ in 0..2 {
-        let value = crate::value_of(1, move || {
-            for _ in 0..3 {
-                labrt::spawn(move || counter().fetch_add(1, Ordering::Relaxed)).join().unwrap();
-            }
-            counter()
-        });
-        assert_eq!(value.load(Ordering::Relaxed), 3);
-
-        assert_eq!(Arc::strong_count(&value), 1, "the run has let go of it");
-    }
 }
