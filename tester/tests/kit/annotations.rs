@@ -8,10 +8,15 @@ use tester::{Annotation, Annotations, Cluster, ClusterOptions, Kind};
 use crate::service::reach_server;
 use crate::support::assert_passes;
 
+const NO_DETAILS: &str = "";
+
 /// Formats an annotation as `start..end text`, in ms. A point has `?` for its end.
 fn show(item: &Annotation) -> String {
-    let end = item.end.map_or_else(|| "?".to_owned(), |end| (end / 1_000_000).to_string());
-    format!("{}..{end} {}", item.start / 1_000_000, item.text)
+    let millis = |nanos| Duration::from_nanos(nanos).as_millis();
+    match item.end {
+        Some(end) => format!("{}..{} {}", millis(item.start), millis(end), item.text),
+        None => format!("{}..? {}", millis(item.start), item.text),
+    }
 }
 
 /// The formatted annotations with this tag.
@@ -56,12 +61,11 @@ fn faults_are_noted_by_the_cluster_itself() {
             "30..30 partition = [2] [3] [4] [0 1]",
             "40..50 partition = [0 2] [1 3 4]",
         ];
-        let got = row(cluster.annotations(), tester::FAULT_ROW);
-        // Restarts and connects at the same instant leave very short annotations in between, which
-        // are ignored here.
-        let got: Vec<&String> =
-            got.iter().filter(|line| expected.contains(&line.as_str())).collect();
-        assert_eq!(got, expected);
+        // These must appear in this order. Restarts and connects at the same instant leave very
+        // short annotations in between, which are ignored.
+        let mut fault_row = row(cluster.annotations(), tester::FAULT_ROW);
+        fault_row.retain(|line| expected.contains(&line.as_str()));
+        assert_eq!(fault_row, expected);
 
         let test_row = row(cluster.annotations(), tester::TEST_ROW);
         assert_eq!(test_row, ["60..60 test passed"]);
@@ -77,31 +81,43 @@ fn a_cluster_without_faults_has_an_empty_fault_row() {
     });
 }
 
+/// Makes one annotation of every kind within 20 ms, and returns them in their recorded order.
+fn annotate_in_every_way() -> Vec<Annotation> {
+    const SERVERS: usize = 3;
+    const GROUP: u64 = 1;
+
+    let notes = Annotations::new();
+    notes.test("some test", SERVERS);
+    notes.continuous_end("nothing runs here"); // has no effect on an empty row
+
+    // A continuous annotation lasts until the next one in its row.
+    let start = labrt::now();
+    notes.continuous(Kind::User, "row", "one", NO_DETAILS);
+    pause();
+    notes.continuous(Kind::User, "row", "two", NO_DETAILS);
+    notes.point("points", "here", "details");
+    notes.interval("intervals", start, "there", NO_DETAILS);
+
+    // A check is an interval if its beginning was noted, and otherwise a point.
+    notes.checker_begin("a check");
+    pause();
+    notes.checker_success("fine", "really");
+    notes.checker_failure("not begun", NO_DETAILS);
+
+    notes.two_partitions(GROUP, &[0, 2], &[1]);
+    notes.clear_failure(GROUP);
+
+    // Finalizing ends all open intervals, and only the first call counts.
+    notes.finalize("the end");
+    notes.finalize("twice");
+    notes.items()
+}
+
 #[test]
 fn every_kind_of_annotation_is_recorded_once_it_has_ended() {
     assert_passes(|| {
-        let notes = Annotations::new();
-        notes.test("some test", 3);
-        notes.continuous_end("nothing runs here");
+        let items = annotate_in_every_way();
 
-        let start = labrt::now();
-        notes.continuous(Kind::User, "row", "one", "");
-        pause();
-        notes.continuous(Kind::User, "row", "two", "");
-        notes.point("points", "here", "details");
-        notes.interval("intervals", start, "there", "");
-
-        notes.checker_begin("a check");
-        pause();
-        notes.checker_success("fine", "really");
-        notes.checker_failure("not begun", "");
-
-        notes.two_partitions(1, &[0, 2], &[1]);
-        notes.clear_failure(1);
-        notes.finalize("the end");
-        notes.finalize("twice");
-
-        let items = notes.items();
         let got: Vec<_> = items.iter().map(|item| (item.tag.as_str(), show(item))).collect();
         let expected = [
             ("$ Test Info", "0..? some test (3 servers)"),
@@ -128,7 +144,7 @@ fn every_kind_of_annotation_is_recorded_once_it_has_ended() {
 fn json_lines_can_be_read_back() {
     assert_passes(|| {
         let notes = Annotations::new();
-        notes.info("title", "");
+        notes.info("title", NO_DETAILS);
         notes.point_of(Kind::Failure, "row \"x\"", "line\nbreak", "more");
 
         let temporary = tempfile::tempdir().unwrap();

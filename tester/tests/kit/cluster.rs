@@ -1,7 +1,8 @@
 //! Starting and stopping servers and groups, and which of them a client can reach.
 //!
-//! The servers share a counter, which answers each call with the number of calls so far. `seen`
-//! lets a test look at that counter, and at whether a server has been killed.
+//! The servers share a counter, which answers each call with the number of calls so far. A
+//! [`CounterProbe`] lets a test look at that counter, and at whether a server has been killed.
+//! `call_counter(&client, i)` calls server `i` of group 0, with which every cluster starts.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,48 +11,46 @@ use labrpc::CallError;
 use tester::{Backend, ServerName, TestOptions, lab_test};
 
 use crate::service::{
-    Count, Seen, call_counter, counter, counter_cluster, observed_counter_cluster,
+    Count, CounterProbe, call_counter, counter_cluster, counter_server, observed_counter_cluster,
 };
 use crate::support::report_of;
 
-/// After one RPC by the client, the server returns the count 1.
 #[test]
-fn basic() {
+fn a_call_reaches_its_server() {
     lab_test!(|| {
-        let (cluster, seen) = observed_counter_cluster(1);
+        let (cluster, probe) = observed_counter_cluster(1);
         let client = cluster.make_client();
         assert_eq!(call_counter(&client, 0).unwrap(), 1);
-        assert_eq!(seen.calls.load(Ordering::SeqCst), 1);
+        assert_eq!(probe.calls.load(Ordering::SeqCst), 1);
         cluster.cleanup();
     });
 }
 
-/// After a shutdown, the services were notified and no server answers.
 #[test]
-fn shutdown_server() {
+fn a_server_that_is_shut_down_is_killed_and_does_not_answer() {
     lab_test!(|| {
-        let (cluster, seen) = observed_counter_cluster(1);
+        let (cluster, probe) = observed_counter_cluster(1);
         let client = cluster.make_client();
         call_counter(&client, 0).unwrap();
-        assert!(!seen.killed.load(Ordering::SeqCst));
+        assert!(!probe.killed.load(Ordering::SeqCst));
 
         cluster.group(0).shutdown();
-        assert!(seen.killed.load(Ordering::SeqCst));
+        assert!(probe.killed.load(Ordering::SeqCst));
         assert_eq!(call_counter(&client, 0), Err(CallError::NoReply));
         cluster.cleanup();
     });
 }
 
-/// The same two tests on threads, whatever the environment variables say.
+/// `lab_test!` takes its back end from the environment, whereas this test always uses threads.
 #[test]
-fn basic_and_shutdown_on_threads() {
+fn calls_and_shutdowns_work_on_threads() {
     let outcome = tester::run(Backend::Threads, 0, &TestOptions::default(), || {
-        let (cluster, seen) = observed_counter_cluster(2);
+        let (cluster, probe) = observed_counter_cluster(2);
         let client = cluster.make_client();
         assert_eq!(call_counter(&client, 1).unwrap(), 1);
 
         cluster.group(0).shutdown_server(1);
-        assert!(seen.killed.load(Ordering::SeqCst));
+        assert!(probe.killed.load(Ordering::SeqCst));
         assert_eq!(call_counter(&client, 1), Err(CallError::NoReply));
         assert_eq!(call_counter(&client, 0).unwrap(), 2);
     });
@@ -60,7 +59,8 @@ fn basic_and_shutdown_on_threads() {
     assert_eq!(outcome.rpcs, 3);
 }
 
-/// The set of servers that a client may reach applies to existing ends and to later ones.
+/// A client opens its connection to a server on first use. The set of servers that it may reach
+/// applies both to existing connections and to later ones.
 #[test]
 fn clients_reach_what_they_are_allowed_to() {
     lab_test!(|| {
@@ -73,7 +73,7 @@ fn clients_reach_what_they_are_allowed_to() {
         assert_eq!(reached(), [true, false, false]);
 
         client.connect_to(&names[1..2]);
-        // The end to the first server already exists, so it stays.
+        // The connection to the first server already exists, and `connect_to` leaves it alone.
         assert_eq!(reached(), [true, true, false]);
         client.disconnect(names[0]);
         assert_eq!(reached(), [false, true, false]);
@@ -98,22 +98,24 @@ fn clients_reach_what_they_are_allowed_to() {
 
 /// Groups other than group 0 have their own servers, names and numbers.
 #[test]
-fn further_groups() {
+fn another_group_can_be_started_and_removed() {
+    const GID: u64 = 7;
+
     lab_test!(|| {
         let cluster = counter_cluster(1);
-        let seen = Arc::<Seen>::default();
-        let group = cluster.make_group_start(7, 2, {
-            let seen = Arc::clone(&seen);
-            move |_| counter(&seen)
+        let probe = Arc::<CounterProbe>::default();
+        let group = cluster.make_group_start(GID, 2, {
+            let probe = Arc::clone(&probe);
+            move |_| counter_server(&probe)
         });
-        assert_eq!(group.server_names(), [0, 1].map(|i| ServerName::new(7, i)));
+        assert_eq!(group.server_names(), [0, 1].map(|i| ServerName::new(GID, i)));
         let client = cluster.make_client();
-        assert!(client.call::<Count>(ServerName::new(7, 1), &()).is_ok());
+        assert!(client.call::<Count>(ServerName::new(GID, 1), &()).is_ok());
 
-        cluster.exit_group(7);
-        assert!(cluster.find_group(7).is_none());
-        assert!(client.call::<Count>(ServerName::new(7, 1), &()).is_err());
-        assert!(seen.killed.load(Ordering::SeqCst));
+        cluster.exit_group(GID);
+        assert!(cluster.find_group(GID).is_none());
+        assert!(client.call::<Count>(ServerName::new(GID, 1), &()).is_err());
+        assert!(probe.killed.load(Ordering::SeqCst));
     });
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use goldenscript::{Command, Context};
 use tester::{Backend, Cluster, ClusterOptions, Lines, TestOptions};
 
-use crate::service::{call_counter, counter};
+use crate::service::{call_counter, counter_server};
 use crate::support::without_wall_time;
 
 /// A part of a test, in which a client makes some calls and then waits.
@@ -45,9 +45,9 @@ impl Part {
     }
 
     fn run(&self) {
-        let seen = Arc::default();
+        let probe = Arc::default();
         let options = ClusterOptions::new(self.servers).lines(self.lines);
-        let cluster = Cluster::new(options, move |_| counter(&seen));
+        let cluster = Cluster::new(options, move |_| counter_server(&probe));
         let client = cluster.make_client();
         cluster.set_reliable(self.is_reliable);
 

@@ -4,16 +4,17 @@
 //! *story* is the numbered list of steps that led to the failure. A failure's *specificity* ranks
 //! how much it reveals, so that the most useful of several can be shown.
 
+mod verdicts;
+
+use std::sync::Arc;
 use std::time::Duration;
 
 use labrpc::LinkFaults;
-use labrt::sim::FailureKind;
-use tester::{
-    Backend, Cluster, ClusterOptions, Finding, Findings, History, Outcome, ServerName, TestOptions,
-    fatal,
-};
+use tester::{Cluster, ClusterOptions, Finding, Findings, History, ServerName, TestOptions, fatal};
 
-use crate::service::{Count, Delivery, Flaw, Get, counter, kv_cluster, observed_counter_cluster};
+use crate::service::{
+    Count, Delivery, Flaw, Get, counter_server, kv_cluster, observed_counter_cluster,
+};
 use crate::support::{assert_contains, idle_cluster, run_test, run_test_with_seed};
 
 /// A register that keeps the largest number.
@@ -36,12 +37,13 @@ impl porcupine::Model for Largest {
     }
 }
 
-/// Runs `body` once, without the random delays of tasks, so that its times are exact.
-fn simulate_without_pauses(body: impl Fn() + Send + Sync + 'static) -> Outcome {
-    tester::run(Backend::Sim, 1, &TestOptions::default().without_pauses(), body)
+/// Records a call by a new client, which sends `input` to the register and gets `output`.
+fn record_call(history: &History<Largest>, input: u64, output: u64) {
+    let _ = history.record(history.new_client(), input, |_| Ok::<u64, ()>(output));
 }
 
-/// The report of a run that fails, as the `lab` command gets it.
+/// The report of a run that fails, as the `lab` command gets it. Its `report` and `story` are lists
+/// of lines, and `report[0]` sums up the failure.
 fn failure_of(name: &str, body: impl Fn() + Send + Sync + 'static) -> runner::Failed {
     run_test_with_seed(name, 1, body).failures.remove(0)
 }
@@ -55,21 +57,28 @@ fn the_steps_of_a_finding_are_numbered_and_its_scenario_stands_apart() {
         labrt::sleep(Duration::from_secs(2));
         cluster.group(0).set_link(0, 1, LinkFaults { cut_replies: true, ..LinkFaults::default() });
 
-        let finding = Finding::new("order", "S1 skips 4").scenario("a restart");
-        let finding = finding.step(tester::run_time(), ["server-0-1"], "S1 executes 5");
-        let earlier = Duration::from_secs(1);
-        Findings::of_run().fail(finding.step(earlier, ["server-0-0"], "S0 executes 4"));
+        // The steps are added out of order, so the story must sort them.
+        let finding = Finding::new("order", "S1 skips 4")
+            .scenario("a restart")
+            .step(tester::run_time(), ["server-0-1"], "S1 executes 5")
+            .step(Duration::from_secs(1), ["server-0-0"], "S0 executes 4");
+        Findings::of_run().fail(finding);
     });
 
-    let first = "FAIL finding_with_steps (seed 1): S1 skips 4; this breaks the rule \"order\"";
-    assert_eq!(failed.report[0], first);
-    assert_eq!(failed.report[1], "test scenario: a restart");
-    assert_eq!(failed.story[..2], ["how it happened:", "  1. 1.0000 s  S0 executes 4"]);
-    assert!(failed.story[2].ends_with("S1 executes 5"), "{:?}", failed.story);
-    let faults = "faults in force: network: delays and drops messages; S0→S1: replies are dropped";
-    assert_eq!(failed.story[3..], [faults]);
+    let summary = "FAIL finding_with_steps (seed 1): S1 skips 4; this breaks the rule \"order\"";
+    assert_eq!(failed.report[..2], [summary, "test scenario: a restart"]);
+
+    let [heading, first, second, faults] = &failed.story[..] else { panic!("{:#?}", failed.story) };
+    assert_eq!(heading, "how it happened:");
+    assert_eq!(first, "  1. 1.0000 s  S0 executes 4");
+    assert!(second.ends_with("S1 executes 5"), "{second}");
+    assert_eq!(
+        faults,
+        "faults in force: network: delays and drops messages; S0→S1: replies are dropped"
+    );
 }
 
+/// `Facts` attach steps to an ordinary failed check, which names no rule.
 #[test]
 fn the_facts_of_a_check_make_its_story_and_leave_its_message_alone() {
     let failed = failure_of("check_with_facts", || {
@@ -89,9 +98,9 @@ fn the_facts_of_a_check_make_its_story_and_leave_its_message_alone() {
 #[test]
 fn a_panic_tells_of_the_task_that_holds_a_lock_and_of_one_that_waits_for_it() {
     let failed = failure_of("held_lock", || {
-        let lock = std::sync::Arc::new(labrt::Mutex::new(()));
+        let lock = Arc::new(labrt::Mutex::new(()));
         for name in ["holder", "waiter", "second waiter"] {
-            let lock = std::sync::Arc::clone(&lock);
+            let lock = Arc::clone(&lock);
             labrt::spawn_named(name, move || {
                 let _guard = lock.lock();
                 labrt::sleep(Duration::from_secs(60));
@@ -132,39 +141,38 @@ fn the_history_of_any_service_gets_a_story() {
         let history = History::new(&cluster, Largest);
         for input in [7, 3] {
             labrt::sleep(Duration::from_secs(1));
-            let _ = history.record(history.new_client(), input, Ok::<u64, ()>);
+            record_call(&history, input, input);
         }
         history.check();
     });
 
-    assert_contains(&failed.story[1], "clerk 0: 7");
-    assert_contains(&failed.story[1], "returns 7");
-    assert_contains(&failed.story[2], "clerk 1: 3");
-    assert_contains(&failed.story[2], "returns 3; this ");
+    let [_heading, right, wrong, ..] = &failed.story[..] else { panic!("{:#?}", failed.story) };
+    assert_contains(right, "clerk 0: 7");
+    assert_contains(right, "returns 7");
+    assert_contains(wrong, "clerk 1: 3");
+    assert_contains(wrong, "returns 3; this ");
 }
 
 /// The clerk has a client for each group. It loses the reply of one, and turns to the other.
 #[test]
 fn under_plain_cargo_test_the_story_comes_first_and_names_both_groups() {
     let judged = run_test("two_groups", || {
-        let (cluster, seen) = observed_counter_cluster(1);
-        cluster.make_group_start(1, 1, move |_| counter(&seen));
+        let (cluster, probe) = observed_counter_cluster(1);
+        cluster.make_group_start(1, 1, move |_| counter_server(&probe));
         let history = History::new(&cluster, Largest);
         let clients = [cluster.make_client(), cluster.make_client()];
         clients[0].set_links(&LinkFaults { cut_replies: true, ..LinkFaults::default() });
 
         // Both groups count the call, so it returns 2 where the model expects 1.
-        let _ = history.record(history.new_client(), 1, |_| {
-            let ask =
-                |group: usize| clients[group].call::<Count>(ServerName::new(group as u64, 0), &());
-            ask(0).or_else(|_| ask(1))
-        });
+        let ask = |gid: u64| clients[gid as usize].call::<Count>(ServerName::new(gid, 0), &());
+        let _ = history.record(history.new_client(), 1, |_| ask(0).or_else(|_| ask(1)));
         history.check();
     });
 
-    let lines: Vec<&str> =
-        judged.text.lines().skip_while(|line| !line.starts_with("FAIL")).collect();
-    assert_eq!(lines[2], "  how it happened:", "{}", judged.text);
+    // The story begins on the third line of the report.
+    let mut report = judged.text.lines().skip_while(|line| !line.starts_with("FAIL"));
+    assert_eq!(report.nth(2), Some("  how it happened:"), "{}", judged.text);
+
     let step =
         "2 after a reply from G1.S0; an attempt reached G0.S0, whose reply did not come back";
     assert_contains(&judged.text, step);
@@ -211,7 +219,7 @@ fn a_failure_that_names_a_rule_or_has_steps_outranks_a_bare_check() {
     let history = rank("illegal_history", || {
         let cluster = idle_cluster(1);
         let history = History::new(&cluster, Largest);
-        let _ = history.record(history.new_client(), 2, |_| Ok::<u64, ()>(1));
+        record_call(&history, 2, 1);
         history.check();
     });
     let steps = rank("finding_with_a_step", || {
@@ -220,120 +228,4 @@ fn a_failure_that_names_a_rule_or_has_steps_outranks_a_bare_check() {
     });
 
     assert!(bare < history && history < steps, "{bare:?}, {history:?}, {steps:?}");
-}
-
-// ---- findings and the verdict ----
-
-#[test]
-fn the_first_finding_leads_the_report_and_the_kind_of_failure_stays() {
-    let outcome = simulate_without_pauses(|| {
-        let findings = Findings::of_run();
-        findings.record(Finding::new("order", "S1 skips 4").hint("is it restored?"));
-        findings.record(Finding::new("order", "S1 skips 5"));
-        findings.record(Finding::new("once", "S2 repeats 6"));
-        findings.hint("is it saved?");
-        findings.hint_unless_explained("is it sent?");
-        fatal!("the count is 3\nhint: is it counted?");
-    });
-
-    assert_eq!(outcome.kind, Some(FailureKind::TaskPanic));
-    let lines: Vec<&str> = outcome.verdict.report().lines().collect();
-    assert_eq!(lines[0], "S1 skips 4; this breaks the rule \"order\"");
-    assert_eq!(lines[1], "then: S2 repeats 6; this breaks the rule \"once\"");
-    assert!(lines[2].starts_with("then: the count is 3 at tester/"), "{}", lines[2]);
-    let hints = ["hint: is it restored?", "hint: is it saved?", "hint: is it counted?"];
-    assert_eq!(lines[lines.len() - 3..], hints);
-}
-
-#[test]
-fn a_finding_of_a_passing_run_is_a_warning() {
-    let outcome = simulate_without_pauses(|| {
-        Findings::of_run().record(Finding::new("order", "S1 skips 4"));
-        Findings::of_run().hint("is it saved?");
-    });
-    assert!(outcome.verdict.is_pass());
-    assert_eq!(outcome.output, "warning: S1 skips 4; this breaks the rule \"order\"\n");
-}
-
-#[test]
-fn a_run_that_has_broken_a_safety_rule_goes_on_but_does_not_pass() {
-    for backend in [Backend::Sim, Backend::Threads] {
-        let outcome = tester::run(backend, 1, &TestOptions::default(), || {
-            Findings::of_run().record_violation(Finding::new("order", "S1 skips 4"));
-            runner::current().line("all checks pass");
-            idle_cluster(1).end(); // prints no "Passed"
-        });
-        assert_eq!(outcome.verdict.report(), "S1 skips 4; this breaks the rule \"order\"");
-        assert_eq!(outcome.cause.unwrap().to_string(), "invariant broken: order");
-        assert_eq!(outcome.output, "all checks pass\n");
-    }
-}
-
-#[test]
-fn a_finding_that_ends_the_run_is_reported_once() {
-    for backend in [Backend::Sim, Backend::Threads] {
-        let outcome = tester::run(backend, 1, &TestOptions::default(), || {
-            Findings::of_run().fail(Finding::new("order", "S1 skips 4"));
-        });
-        let report = outcome.verdict.report();
-        assert!(report.starts_with("S1 skips 4; this breaks the rule \"order\""), "{report}");
-        assert_eq!(report.matches("S1 skips 4").count(), 1, "{report}");
-    }
-}
-
-/// The grader and the tests of other people's Rafts read this from the record of a run.
-#[test]
-fn a_failure_says_whether_it_concerns_safety() {
-    let broke_safety = |body: fn()| simulate_without_pauses(body).broke_safety();
-    fn finding() -> Finding {
-        Finding::new("order", "S1 skips 4")
-    }
-    assert!(broke_safety(|| Findings::of_run().fail(finding())));
-    assert!(broke_safety(|| labrt::sim::broken("election safety", "T3 has a second leader")));
-    assert!(broke_safety(|| tester::violation!("any words")));
-    assert!(broke_safety(|| tester::kv::append::check_appends(0, "x 0 1 y", 2)));
-
-    assert!(!broke_safety(|| ()));
-    assert!(!broke_safety(|| Findings::of_run().fail(finding().not_safety())));
-    assert!(!broke_safety(|| fatal!("term 3 has two leaders, and is not linearizable")));
-    // A finding that the run survives does not decide about a later failure.
-    assert!(!broke_safety(|| {
-        Findings::of_run().record_violation(finding());
-        fatal!("no leader")
-    }));
-}
-
-/// The runner recognises this panic by its message, so Raft must keep that message.
-#[test]
-fn the_assertion_against_a_second_vote_concerns_safety() {
-    let source = include_str!("../../../raft/core/src/consensus/durable.rs");
-    assert!(source.contains("\"second vote in {}\", self.term"), "the message has changed");
-    assert!(
-        simulate_without_pauses(|| panic!("second vote in {}", raft::Term::new(3))).broke_safety()
-    );
-}
-
-// ---- stalls, which delay tasks at their locks ----
-
-/// Two tasks take two locks each, and a stall lasts 1 to 2 s. There must be only one: the second
-/// lock is taken under the first, and the second task runs after the stalls have ended.
-#[test]
-fn only_tasks_of_the_folder_stall_and_only_without_a_lock() {
-    let seconds_with_stalls_in = |folder| {
-        let outcome = simulate_without_pauses(move || {
-            let stalling = tester::stall_tasks(folder, 1, Duration::from_secs(2));
-            let task = || {
-                let outer = labrt::Mutex::new(());
-                let inner = labrt::Mutex::new(());
-                let _both = (outer.lock(), inner.lock());
-            };
-            let _ = labrt::spawn(task).join();
-            drop(stalling);
-            let _ = labrt::spawn(task).join();
-        });
-        outcome.time.as_secs_f64()
-    };
-
-    assert!((1.0..=2.0).contains(&seconds_with_stalls_in("tests/kit")));
-    assert!(seconds_with_stalls_in("rsm/src") < 0.1);
 }

@@ -11,9 +11,19 @@ use tester::{Backend, Cluster, History, TestOptions, Verdict};
 
 use crate::support::{assert_contains, idle_cluster, report_of};
 
-/// A time that the tests here exceed, and one that they never reach.
-const SHORT: Duration = Duration::from_millis(300);
-const LONG: Duration = Duration::from_secs(60);
+// ---- slow checks ----
+
+/// A limit that a slow check exceeds, and one that it never reaches.
+const TIGHT: Duration = Duration::from_millis(300);
+const GENEROUS: Duration = Duration::from_secs(60);
+
+/// The simulator's limits on CPU time.
+struct CpuLimits {
+    /// For a task that never yields.
+    runaway: Duration,
+    /// For a run whose virtual clock does not move.
+    standstill: Duration,
+}
 
 /// A counter whose every step computes for 10 ms.
 pub struct Slow;
@@ -36,9 +46,9 @@ impl porcupine::Model for Slow {
     }
 }
 
-/// Checks a history of consecutive operations under these limits for CPU time: `runaway` for a task
-/// that never yields, and `standstill` for a virtual clock that does not move.
-fn check_slow_history(operations: usize, runaway: Duration, standstill: Duration) -> Verdict {
+/// Checks a history of this many consecutive operations against [`Slow`].
+fn check_slow_history(operations: usize, limits: CpuLimits) -> Verdict {
+    let CpuLimits { runaway, standstill } = limits;
     let options = TestOptions::default().without_pauses().cpu_limits(runaway, standstill);
     let outcome = tester::run(Backend::Sim, 1, &options, move || {
         let cluster = idle_cluster(1);
@@ -56,14 +66,17 @@ fn check_slow_history(operations: usize, runaway: Duration, standstill: Duration
 /// The hundred steps take a second, which is well beyond the limit.
 #[test]
 fn a_long_check_is_not_a_runaway() {
-    assert_eq!(check_slow_history(100, SHORT, LONG), Verdict::Pass);
+    let verdict = check_slow_history(100, CpuLimits { runaway: TIGHT, standstill: GENEROUS });
+    assert_eq!(verdict, Verdict::Pass);
 }
 
 #[test]
 fn a_check_that_reaches_the_standstill_limit_is_inconclusive() {
-    let verdict = check_slow_history(3000, LONG, SHORT);
+    let verdict = check_slow_history(3000, CpuLimits { runaway: GENEROUS, standstill: TIGHT });
     assert!(matches!(verdict, Verdict::Inconclusive(_)), "{verdict:?}");
 }
+
+// ---- unchecked and missing answers ----
 
 /// A service that returns its input.
 struct Echo;
@@ -93,7 +106,7 @@ enum Ending {
 /// Runs `body` with a new history, in the simulator and on threads.
 #[track_caller]
 fn assert_ends(expected: Ending, body: fn(&Cluster, History<Echo>)) {
-    let (word, text) = match expected {
+    let (verdict, printed) = match expected {
         Ending::Passed => ("pass", "Passed"),
         Ending::Skipped(text) => ("pass", text),
         Ending::Inconclusive(text) => ("inconclusive", text),
@@ -106,12 +119,13 @@ fn assert_ends(expected: Ending, body: fn(&Cluster, History<Echo>)) {
             let cluster = idle_cluster(1);
             body(&cluster, History::new(&cluster, Echo));
         });
-        assert_eq!(run.verdict.word(), word, "{run:?}");
-        assert_contains(&run.output, text);
+        assert_eq!(run.verdict.word(), verdict, "{run:?}");
+        assert_contains(&run.output, printed);
         assert_eq!(run.output.contains("Passed"), expected == Ending::Passed, "{run:?}");
     }
 }
 
+/// How the [`Echo`] service answers a call.
 enum Answer {
     Right,
     Wrong,
@@ -168,14 +182,19 @@ fn one_answer_in_any_history_is_enough() {
     });
 }
 
-/// Starts a call by a new client after [`SHORT`], which hangs for the rest of the test.
+// ---- calls that hang ----
+
+/// A wait that is too short for a report to mention.
+const BRIEF_WAIT: Duration = Duration::from_millis(300);
+
+/// Starts a call by a new client after [`BRIEF_WAIT`], which hangs for the rest of the test.
 fn start_hanging_call(history: &History<Echo>, input: u64) {
     let history = history.clone();
     let client = history.new_client();
-    labrt::sleep(SHORT);
+    labrt::sleep(BRIEF_WAIT);
     tester::spawn(move || {
         history.record(client, input, |_| {
-            labrt::sleep(LONG);
+            labrt::sleep(Duration::from_secs(60));
             Err(())
         })
     });
@@ -206,5 +225,5 @@ fn a_failure_of_liveness_names_the_call_that_has_waited_longest() {
 
 #[test]
 fn a_failure_of_liveness_names_no_call_that_has_waited_only_briefly() {
-    assert_contains(&liveness_failure(SHORT), "it hangs at ");
+    assert_contains(&liveness_failure(BRIEF_WAIT), "it hangs at ");
 }

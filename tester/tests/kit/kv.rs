@@ -1,16 +1,15 @@
-//! The harness of the versioned key/value service: its verdicts, history files and workloads.
+//! The harness of the versioned key/value service: its history files, workloads and checks.
 //!
-//! The verdicts are tested on hand-written histories of one key. The other tests run clerks against
-//! a single correct server.
+//! The harness records the calls of its clerks in a *history*, and `cleanup` checks that this is
+//! linearizable. The tests here run clerks against a single correct server, while [`verdicts`]
+//! tests the check itself.
 
-use std::ops::Range;
+mod verdicts;
+
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Version};
-use labrt::Instant;
-use tester::kv::{
-    Answer, ClientResult, Entry, GenericTest, KvHarness, Legality, Op, Request, judge_history,
-};
+use tester::kv::{ClientResult, Entry, GenericTest, KvHarness, Op};
 use tester::{lab_test, randstring};
 
 use crate::service::{Delivery, Flaw, KvClerk, kv_cluster, kv_harness};
@@ -18,110 +17,6 @@ use crate::support::{assert_contains, report_of, simulate};
 
 fn start_harness(delivery: Delivery) -> KvHarness {
     kv_harness(kv_cluster(delivery, Flaw::None))
-}
-
-// ---- verdicts ----
-
-/// A request and its answer.
-struct Call {
-    request: Request,
-    answer: Answer,
-}
-
-impl Call {
-    fn failing_with(self, error: Error) -> Call {
-        Call { answer: Answer::Failed(error), ..self }
-    }
-
-    /// This call as an operation of `client`, from its call to its return in nanoseconds.
-    fn by(&self, client: i64, time: Range<u64>) -> Op {
-        Op {
-            client,
-            request: self.request.clone(),
-            call: Instant::from_nanos(time.start),
-            returned: Some((Instant::from_nanos(time.end), self.answer.clone())),
-        }
-    }
-}
-
-/// A Get that returns this value and version.
-fn get(value: &str, version: u64) -> Call {
-    let answer = Answer::Value(value.to_owned(), Version::new(version));
-    Call { request: Request::Get { key: "k".to_owned() }, answer }
-}
-
-fn get_of_absent_key() -> Call {
-    get("", 0).failing_with(Error::NoKey)
-}
-
-/// A Put that replaces this version, and succeeds.
-fn put(value: &str, version: u64) -> Call {
-    let version = Version::new(version);
-    let request = Request::Put { key: "k".to_owned(), value: value.to_owned(), version };
-    Call { request, answer: Answer::Done }
-}
-
-/// The verdict on one client that makes these calls one after the other.
-fn judge_sequence(calls: &[Call]) -> Legality {
-    let starts = (0..).step_by(10);
-    let ops: Vec<Op> =
-        starts.zip(calls).map(|(start, call)| call.by(0, start..start + 5)).collect();
-    judge_history(&ops)
-}
-
-#[track_caller]
-fn assert_legal(calls: &[Call]) {
-    assert_eq!(judge_sequence(calls), Legality::Legal);
-}
-
-#[track_caller]
-fn assert_illegal(calls: &[Call]) {
-    assert!(matches!(judge_sequence(calls), Legality::Illegal(_)));
-}
-
-#[test]
-fn a_key_exists_from_its_first_put_on() {
-    assert_legal(&[put("a", 0), get("a", 1)]);
-    assert_legal(&[get_of_absent_key(), put("a", 0)]);
-    assert_illegal(&[put("a", 0), get_of_absent_key()]);
-}
-
-/// This is stricter than the course's model.
-#[test]
-fn a_get_must_return_the_right_version() {
-    assert_illegal(&[put("a", 0), get("a", 2)]);
-}
-
-#[test]
-fn a_put_with_the_right_version_is_not_rejected() {
-    assert_illegal(&[put("a", 0), put("b", 1).failing_with(Error::Version)]);
-    assert_illegal(&[put("a", 0).failing_with(Error::WrongLeader)]);
-    assert_illegal(&[put("a", 0).failing_with(Error::Version), get("a", 1)]);
-}
-
-/// `ErrMaybe` leaves open only whether the version was right.
-#[test]
-fn an_uncertain_put_takes_effect_exactly_if_its_version_is_right() {
-    assert_legal(&[put("a", 0), put("b", 1).failing_with(Error::Maybe), get("b", 2)]);
-    assert_illegal(&[put("a", 0), put("b", 1).failing_with(Error::Maybe), get("a", 1)]);
-    assert_legal(&[put("a", 0), put("b", 0).failing_with(Error::Maybe), get("a", 1)]);
-}
-
-/// A history that cannot be checked is undecided, never legal.
-#[test]
-fn a_client_that_overlaps_itself_is_undecided() {
-    let ops = [put("a", 0).by(3, 0..10), get("a", 1).by(3, 5..15)];
-    assert!(matches!(judge_history(&ops), Legality::Undecided(_)));
-}
-
-/// A put that never returned may have taken effect at any time since its call, or not at all.
-#[test]
-fn an_open_put_may_have_taken_effect() {
-    let open_put = Op { returned: None, ..put("a", 0).by(1, 0..1) };
-    for later_get in [get("a", 1), get_of_absent_key()] {
-        let ops = [open_put.clone(), later_get.by(0, 1_000..1_001)];
-        assert_eq!(judge_history(&ops), Legality::Legal);
-    }
 }
 
 // ---- history files ----
@@ -208,7 +103,7 @@ fn the_operations_of_competing_clients_are_counted() {
 }
 
 #[test]
-fn lists_that_clients_append_to() {
+fn concurrent_appends_to_a_list_pass_their_check() {
     lab_test!(|| {
         let harness = start_harness(Delivery::Reliable);
         let clerk = harness.make_clerk();
@@ -225,9 +120,14 @@ fn lists_that_clients_append_to() {
     });
 }
 
-/// The report of a test that makes `puts` Puts, and then checks a claim of `claimed` successes as
-/// it would on this kind of network.
-fn report_of_miscount(puts: u64, claimed: u64, delivery: Delivery) -> String {
+/// A client that makes `puts` successful Puts, but counts `claimed`.
+struct Miscount {
+    puts: u64,
+    claimed: u64,
+}
+
+/// The report of a test that checks such a client's count as it would on this kind of network.
+fn report_of_miscount(Miscount { puts, claimed }: Miscount, delivery: Delivery) -> String {
     report_of(move || {
         let harness = start_harness(Delivery::Reliable);
         let clerk = harness.make_clerk();
@@ -244,13 +144,13 @@ fn report_of_miscount(puts: u64, claimed: u64, delivery: Delivery) -> String {
 
 #[test]
 fn a_lost_put_is_detected_on_a_reliable_network() {
-    let report = report_of_miscount(1, 2, Delivery::Reliable);
+    let report = report_of_miscount(Miscount { puts: 1, claimed: 2 }, Delivery::Reliable);
     assert_contains(&report, "k has version 1, but 2 puts returned OK");
 }
 
 #[test]
 fn a_put_too_many_is_detected_on_any_network() {
-    let report = report_of_miscount(2, 1, Delivery::Lossy);
+    let report = report_of_miscount(Miscount { puts: 2, claimed: 1 }, Delivery::Lossy);
     assert_contains(&report, "k has version 2, but only 1 puts returned OK and 0");
 }
 
@@ -285,7 +185,7 @@ fn spread_puts_are_recorded_but_not_counted() {
 
 /// Two tasks with one clerk would overlap as one client, so the history treats them as two clients.
 #[test]
-fn one_clerk_in_two_tasks() {
+fn tasks_may_share_a_clerk() {
     lab_test!(|| {
         let harness = start_harness(Delivery::Reliable);
         let clerk = harness.make_clerk();
@@ -360,7 +260,7 @@ fn an_entry_has_the_json_form_of_the_course() {
 }
 
 #[test]
-fn random_strings() {
+fn random_strings_have_the_right_length_and_alphabet() {
     lab_test!(|| {
         let one = randstring(20);
         assert_eq!(one.len(), 20);

@@ -1,5 +1,9 @@
 //! The starts and ends of a server: disks, the order of a shutdown, crashes, and tasks that are
 //! left behind.
+//!
+//! A server's *life* lasts from one start to the next shutdown or crash. A server consists of parts
+//! that `hosted(services, kill)` creates, and a shutdown calls their `kill` functions. Before that,
+//! the group copies the server's disk for the next life, so the old one can no longer change it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -99,36 +103,40 @@ fn threads_cannot_crash() {
     assert!(outcome.verdict.is_pass(), "{}", outcome.verdict.report());
 }
 
+/// Answers after 30 ms.
+enum Slow {}
+impl Method for Slow {
+    const SERVICE: &'static str = "Slow";
+    const METHOD: &'static str = "Wait";
+    type Args = ();
+    type Reply = ();
+}
+
+/// Starts a server of two parts, which add their names to `killed` when they are killed. Killing
+/// the first takes so long that its handler of [`Slow`] finishes in the meantime.
+fn slowly_dying_server(killed: &Arc<Mutex<Vec<&'static str>>>) -> Vec<Box<dyn Hosted>> {
+    let service = Service::new("Slow").method::<Slow>(|()| labrt::sleep(Duration::from_millis(30)));
+    let first = hosted([service], {
+        let killed = Arc::clone(killed);
+        move || {
+            killed.lock().push("first");
+            labrt::sleep(Duration::from_millis(200));
+        }
+    });
+
+    let killed = Arc::clone(killed);
+    let second = hosted([], move || killed.lock().push("second"));
+    vec![first, second]
+}
+
 /// A call that is in progress at the shutdown does not succeed, even if its handler finishes.
 #[test]
 fn no_positive_reply_once_the_kill_begins() {
-    enum Slow {}
-    impl Method for Slow {
-        const SERVICE: &'static str = "Slow";
-        const METHOD: &'static str = "Wait";
-        type Args = ();
-        type Reply = ();
-    }
-
     lab_test!(|| {
-        // The server has two parts. Killing the first takes much longer than its handler.
         let killed = Arc::new(Mutex::new(Vec::new()));
         let cluster = Cluster::new(ClusterOptions::new(1), {
             let killed = Arc::clone(&killed);
-            move |_| {
-                let service = Service::new("Slow")
-                    .method::<Slow>(|()| labrt::sleep(Duration::from_millis(30)));
-                let first = hosted([service], {
-                    let killed = Arc::clone(&killed);
-                    move || {
-                        killed.lock().push("first");
-                        labrt::sleep(Duration::from_millis(200));
-                    }
-                });
-                let killed = Arc::clone(&killed);
-                let second = hosted([], move || killed.lock().push("second"));
-                vec![first, second]
-            }
+            move |_| slowly_dying_server(&killed)
         });
 
         // Shut the server down while the handler runs.

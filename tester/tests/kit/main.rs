@@ -20,5 +20,6 @@ mod planted;
 mod runs;
 mod service;
 mod skips;
+mod stalls;
 mod statistics;
 mod support;

@@ -1,5 +1,8 @@
 //! The oracle checks availability and the use of resources. It must find each kind of waste, on
 //! servers that do nothing else. (`raft/tests/lab/library/oracle.rs` applies it to Raft.)
+//!
+//! The oracle watches a cluster while a *nemesis* executes a schedule of faults. It fails the test
+//! if a server exceeds one of the [`Budgets`], which are derived from that schedule.
 
 use std::time::Duration;
 
@@ -29,19 +32,19 @@ impl Method for Unanswered {
     type Reply = ();
 }
 
-/// How server 0 wastes resources.
+/// How server 0 wastes resources. Each kind exceeds one budget before it exceeds any other.
 #[derive(Clone, Copy, Debug)]
 enum Waste {
     Nothing,
-    /// Small calls, 500 a second.
+    /// Many small calls.
     Calls,
-    /// 100 kB with each heartbeat.
+    /// A few large calls.
     Bytes,
-    /// Small calls that are never answered, 20 a second.
+    /// Small calls that are never answered.
     OpenCalls,
-    /// Calls of 50 kB that are never answered, 10 a second.
+    /// Large calls that are never answered.
     OpenBytes,
-    /// Thirty tasks a second that never end.
+    /// Tasks that never end.
     Tasks,
     /// A log that is never cut.
     Log,
@@ -98,28 +101,34 @@ fn start_server(setup: &ServerSetup, waste: Waste) -> Vec<Box<dyn Hosted>> {
     vec![hosted([service], || {})]
 }
 
+/// A schedule of 15 s without faults, whose only purpose is to keep the oracle running.
+fn faultless_schedule() -> Schedule {
+    Schedule {
+        servers: 3,
+        clients: 1,
+        duration_ms: 15_000,
+        value_bytes: 0,
+        faults: Vec::new(),
+        ..Schedule::generate(1, &Limits::default())
+    }
+}
+
 /// The report of a run of 15 s in which server 0 wastes resources in the given way, and a client
 /// waits for the given time.
-fn report(waste: Waste, client_wait: Duration) -> String {
+fn oracle_report(waste: Waste, client_wait: Duration) -> String {
     report_of(move || {
         let cluster =
             Cluster::new(ClusterOptions::new(3), move |setup| start_server(&setup, waste));
 
-        // The oracle runs for as long as a nemesis does, so start one without faults.
-        let schedule = Schedule {
-            servers: 3,
-            clients: 1,
-            duration_ms: 15_000,
-            value_bytes: 0,
-            faults: Vec::new(),
-            ..Schedule::generate(1, &Limits::default())
-        };
+        let schedule = faultless_schedule();
         let mut budgets = Budgets::of(&schedule);
         if let Waste::OpenBytes = waste {
-            budgets.bytes = 1 << 40; // or it would be exceeded first
+            // These calls would exceed the budget for sent bytes first, so put that out of reach.
+            budgets.bytes = 1 << 40;
         }
         let nemesis = Nemesis::start_within(&cluster, GROUP_0, &schedule, Some(budgets), || None);
 
+        // The oracle counts a client as waiting for as long as this guard exists.
         let waiting = cluster.group(GROUP_0).waiting(|| "a client".to_owned());
         labrt::sleep(client_wait);
         drop(waiting);
@@ -130,7 +139,7 @@ fn report(waste: Waste, client_wait: Duration) -> String {
 /// A client of three servers may wait for 6 s.
 #[test]
 fn a_cluster_within_its_limits_passes() {
-    assert_eq!(report(Waste::Nothing, Duration::from_secs(5)), "");
+    assert_eq!(oracle_report(Waste::Nothing, Duration::from_secs(5)), "");
 }
 
 /// The report of a violation names the limit, the server, the figures and the faults.
@@ -144,7 +153,7 @@ fn each_waste_is_found_and_named() {
         (Waste::Tasks, "tasks"),
         (Waste::Log, "log bytes"),
     ] {
-        let report = report(waste, Duration::ZERO);
+        let report = oracle_report(waste, Duration::ZERO);
         let line = report.lines().next().unwrap_or_default();
         assert!(line.contains(&format!("limit on {what} exceeded: S0 has ")), "{waste:?}: {line}");
         assert!(line.contains(" are allowed; nobody leads; faults in force: none"), "{line}");
@@ -153,7 +162,7 @@ fn each_waste_is_found_and_named() {
 
 #[test]
 fn a_client_that_waits_too_long_is_found() {
-    let report = report(Waste::Nothing, Duration::from_secs(12));
+    let report = oracle_report(Waste::Nothing, Duration::from_secs(12));
     let line = report.lines().next().unwrap_or_default();
     assert!(line.contains("limit on waiting time exceeded: a client has waited for "), "{line}");
 }

@@ -64,23 +64,31 @@ fn wrong_answer(ops: &[Op], index: usize, kind: Mistake) -> Option<Answer> {
 
     match kind {
         Mistake::MissesOwnPut | Mistake::GoesBack if !is_read => None,
-        Mistake::MissesOwnPut => answer_before(ops, created_version(own_earlier_ops.next()?)?),
+        Mistake::MissesOwnPut => {
+            let previous_op = own_earlier_ops.next()?;
+            answer_before(ops, created_version(previous_op)?)
+        }
         Mistake::GoesBack => {
             let (_, last_read) = own_earlier_ops.find_map(read_result)?;
             answer_before(ops, last_read)
         }
-        Mistake::OtherValue => {
-            let (value, version) = read_result(op)?;
-            let other = value_of(ops, Version::new(version.get().checked_sub(1)?))?;
-            (other != value).then_some(Answer::Value(other, version))
-        }
-        Mistake::RefusedIsDone => {
-            let Request::Put { version, .. } = &op.request else { return None };
-            let refused = matches!(&op.returned, Some((_, Answer::Failed(Error::Version))));
-            // Another put took effect at this version.
-            (refused && value_of(ops, version.next()).is_some()).then_some(Answer::Done)
-        }
+        Mistake::OtherValue => answer_with_previous_value(ops, op),
+        Mistake::RefusedIsDone => has_lost_to_another_put(ops, op).then_some(Answer::Done),
     }
+}
+
+/// The answer of `get` with the value of the version before, if that value is a different one.
+fn answer_with_previous_value(ops: &[Op], get: &Op) -> Option<Answer> {
+    let (value, version) = read_result(get)?;
+    let Answer::Value(previous_value, _) = answer_before(ops, version)? else { return None };
+    (previous_value != value).then_some(Answer::Value(previous_value, version))
+}
+
+/// Whether `op` is a put that was rejected, while another put with the same version took effect.
+fn has_lost_to_another_put(ops: &[Op], op: &Op) -> bool {
+    let Request::Put { version, .. } = &op.request else { return false };
+    let is_rejected = matches!(&op.returned, Some((_, Answer::Failed(Error::Version))));
+    is_rejected && value_of(ops, version.next()).is_some()
 }
 
 /// A copy of the run with one wrong answer near its middle.
@@ -113,7 +121,7 @@ fn record_history(harness: &KvHarness, clients: usize) -> Vec<Op> {
 /// Plants each of the four mistakes in 14 histories, of one to nine clients. Many operations share
 /// a virtual time, because the clock stands still while no task sleeps.
 #[test]
-fn all_of_56_planted_violations_are_found() {
+fn every_planted_violation_is_found() {
     for seed in 1..=14 {
         let clients = [1, 3, 5, 7, 9][seed as usize % 5];
         let judgement = run_test_with_seed("planted", seed, move || {

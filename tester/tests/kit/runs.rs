@@ -1,9 +1,13 @@
 //! Runs of clusters: determinism, back ends, and the files that are written on request.
+//!
+//! A test can run on two back ends: real threads, or the simulator. A simulated run depends only on
+//! its seed, and its *trace hash* sums up everything that has happened in it.
 
+use std::path::Path;
 use std::time::Duration;
 
 use runner::Settings;
-use tester::kv::GenericTest;
+use tester::kv::{GenericTest, Legality, Op, judge_history};
 use tester::{Backend, TestOptions};
 
 use crate::service::{Delivery, Flaw, kv_cluster, kv_harness};
@@ -31,10 +35,11 @@ fn a_seed_decides_everything() {
         let second = run_with_seed(seed, busy_test);
         assert!(first.verdict.is_pass(), "{}", first.verdict.report());
 
-        let facts = |run: &tester::Outcome| {
-            (run.trace_hash, run.rpcs, run.bytes, run.ops, run.time, run.switches)
-        };
-        assert_eq!(facts(&first), facts(&second));
+        assert_eq!(first.trace_hash, second.trace_hash);
+        assert_eq!((first.rpcs, first.bytes, first.ops), (second.rpcs, second.bytes, second.ops));
+        assert_eq!((first.time, first.switches), (second.time, second.switches));
+
+        // Equal runs would prove little if they were trivial.
         assert!(first.rpcs > 100 && first.ops > 100);
         hashes.insert(first.trace_hash);
     }
@@ -79,20 +84,24 @@ fn summaries_and_histories_are_written_on_request() {
         assert!(run_test_with("some_test", &settings, busy_test).passed);
     }
 
-    // The summary has a line for each run.
-    let summary = std::fs::read_to_string(folder.join("summary.jsonl")).unwrap();
-    let lines: Vec<serde_json::Value> =
-        summary.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-    assert_eq!(lines.len(), 2);
-    assert_eq!(lines[1]["seed"], 5);
-    assert_eq!(lines[1]["crate"], "tester");
-    assert_eq!(lines[1]["verdict"], "pass");
-    let hash = run_with_seed(5, busy_test).trace_hash.unwrap();
-    assert_eq!(lines[1]["trace_hash"], format!("{hash:016x}"));
+    assert_summary_has_both_runs(&folder.join("summary.jsonl"));
 
     // Each run has a history file, although it has passed.
-    let history = tester::kv::Op::read_json_lines(&folder.join("histories/some_test-4.jsonl"));
-    let history = history.unwrap();
+    let history = Op::read_json_lines(&folder.join("histories/some_test-4.jsonl")).unwrap();
     assert!(history.len() > 100);
-    assert_eq!(tester::kv::judge_history(&history), tester::kv::Legality::Legal);
+    assert_eq!(judge_history(&history), Legality::Legal);
+}
+
+/// The summary must have a line of JSON for each run of [`busy_test`], under the seeds 4 and 5.
+fn assert_summary_has_both_runs(path: &Path) {
+    let summary = std::fs::read_to_string(path).unwrap();
+    let runs: Vec<serde_json::Value> =
+        summary.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let [_, second] = &runs[..] else { panic!("{summary}") };
+
+    assert_eq!(second["seed"], 5);
+    assert_eq!(second["crate"], "tester");
+    assert_eq!(second["verdict"], "pass");
+    let hash = run_with_seed(5, busy_test).trace_hash.unwrap();
+    assert_eq!(second["trace_hash"], format!("{hash:016x}"));
 }

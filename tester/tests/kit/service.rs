@@ -3,6 +3,9 @@
 //! - A key/value server without replication, which can be given a [`Flaw`].
 //! - A counter, which answers each call with the number of calls so far.
 //! - A server that reports which of its peers it can reach.
+//!
+//! Each RPC is declared as an empty enum that implements [`Method`]. A cluster starts a server by
+//! calling a function that returns its parts, and `hosted(services, kill)` creates such a part.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,6 +17,8 @@ use labrpc::{CallError, ClientEnd, Method, Service};
 use labrt::{Instant, Mutex};
 use tester::kv::KvHarness;
 use tester::{Client, Cluster, ClusterOptions, Hosted, ServerName, ServerSetup, hosted};
+
+// ---- the key/value service ----
 
 /// The pause before a clerk repeats an unanswered request.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -47,6 +52,7 @@ pub(crate) enum Flaw {
 struct KvServer {
     flaw: Flaw,
     store: Mutex<VersionedStore>,
+    /// For [`Flaw::StaleVersions`], the number of Gets so far.
     gets: AtomicU64,
     /// For [`Flaw::OldOnce`], the outdated answer that the next Get of each key receives.
     stale_answers: Mutex<BTreeMap<String, (String, Version)>>,
@@ -84,6 +90,7 @@ impl KvServer {
     }
 }
 
+/// The RPC handlers of a new, empty key/value server.
 pub(crate) fn kv_service(flaw: Flaw) -> Service {
     let server = Arc::new(KvServer {
         flaw,
@@ -118,7 +125,7 @@ pub(crate) fn kv_harness(cluster: Cluster) -> KvHarness {
     KvHarness::new(cluster, KvClerk::new, random_keys)
 }
 
-/// A clerk of the first server.
+/// A clerk that calls only the first server, and retries until it gets a reply or times out.
 pub(crate) struct KvClerk {
     server: ClientEnd,
 }
@@ -161,6 +168,8 @@ impl Clerk for KvClerk {
     }
 }
 
+// ---- the counter ----
+
 /// Returns the number of calls so far, including this one.
 pub(crate) enum Count {}
 impl Method for Count {
@@ -170,10 +179,11 @@ impl Method for Count {
     type Reply = u64;
 }
 
-/// What has happened to the counter servers that share this record.
+/// What has happened to the counter servers that share this probe.
 #[derive(Default)]
-pub(crate) struct Seen {
+pub(crate) struct CounterProbe {
     pub(crate) calls: AtomicU64,
+    /// Whether any of the servers has been shut down.
     pub(crate) killed: AtomicBool,
 }
 
@@ -183,29 +193,32 @@ pub(crate) fn counter_cluster(servers: usize) -> Cluster {
     cluster
 }
 
-pub(crate) fn observed_counter_cluster(servers: usize) -> (Cluster, Arc<Seen>) {
-    let seen: Arc<Seen> = Arc::default();
+/// Like [`counter_cluster`], but also returns the probe that its servers share.
+pub(crate) fn observed_counter_cluster(servers: usize) -> (Cluster, Arc<CounterProbe>) {
+    let probe: Arc<CounterProbe> = Arc::default();
     let cluster = Cluster::new(ClusterOptions::new(servers), {
-        let seen = Arc::clone(&seen);
-        move |_| counter(&seen)
+        let probe = Arc::clone(&probe);
+        move |_| counter_server(&probe)
     });
-    (cluster, seen)
+    (cluster, probe)
 }
 
 /// Starts a counter server.
-pub(crate) fn counter(seen: &Arc<Seen>) -> Vec<Box<dyn Hosted>> {
+pub(crate) fn counter_server(probe: &Arc<CounterProbe>) -> Vec<Box<dyn Hosted>> {
     let service = Service::new("Counter").method::<Count>({
-        let seen = Arc::clone(seen);
-        move |()| seen.calls.fetch_add(1, Ordering::SeqCst) + 1
+        let probe = Arc::clone(probe);
+        move |()| probe.calls.fetch_add(1, Ordering::SeqCst) + 1
     });
-    let seen = Arc::clone(seen);
-    vec![hosted([service], move || seen.killed.store(true, Ordering::SeqCst))]
+    let probe = Arc::clone(probe);
+    vec![hosted([service], move || probe.killed.store(true, Ordering::SeqCst))]
 }
 
 /// Calls the counter on this server of group 0.
 pub(crate) fn call_counter(client: &Client, server: usize) -> Result<u64, CallError> {
     client.call::<Count>(ServerName::new(0, server), &())
 }
+
+// ---- reachability ----
 
 /// Makes a server [`Ping`] all servers of its group, and returns which of them have answered.
 pub(crate) enum Reach {}
@@ -224,6 +237,7 @@ impl Method for Ping {
     type Reply = ();
 }
 
+/// Starts a server that answers [`Reach`] and [`Ping`].
 pub(crate) fn reach_server(setup: ServerSetup) -> Vec<Box<dyn Hosted>> {
     let ends = setup.peers;
     let service = Service::new("Reach")

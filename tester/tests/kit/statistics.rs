@@ -10,9 +10,12 @@ use tester::{Backend, Cluster, ClusterOptions, TestOptions, fatal};
 use crate::service::{call_counter, counter_cluster, reach_server};
 use crate::support::{simulate, without_wall_time};
 
+/// The seed is fixed, because the printed times include the random delays of the run.
+const SEED: u64 = 3;
+
 /// Runs a test that must pass, and returns the lines that it prints.
 fn run_passing(body: fn()) -> Vec<String> {
-    let outcome = tester::run(Backend::Sim, 3, &TestOptions::default(), body);
+    let outcome = tester::run(Backend::Sim, SEED, &TestOptions::default(), body);
     assert!(outcome.verdict.is_pass(), "{}", outcome.verdict.report());
     outcome.output.lines().map(|line| without_wall_time(line).to_owned()).collect()
 }
@@ -62,7 +65,7 @@ fn parts_are_counted_each_on_its_own() {
 /// Each of the two clusters has one operation and four RPCs, the last one after its part has ended.
 #[test]
 fn totals_of_a_run_count_all_its_clusters() {
-    let outcome = tester::run(Backend::Sim, 3, &TestOptions::default(), || {
+    let outcome = tester::run(Backend::Sim, SEED, &TestOptions::default(), || {
         for _ in 0..2 {
             let cluster = counter_cluster(1);
             let client = cluster.make_client();
@@ -81,10 +84,13 @@ fn totals_of_a_run_count_all_its_clusters() {
 
 #[test]
 fn totals_of_a_failed_run_count_its_calls() {
-    let outcome = tester::run(Backend::Sim, 3, &TestOptions::default(), || {
+    let outcome = tester::run(Backend::Sim, SEED, &TestOptions::default(), || {
         let cluster = counter_cluster(1);
         call_counter(&cluster.make_client(), 0).unwrap();
-        std::mem::forget(cluster); // as if the starter of its servers held a handle
+
+        // The call must count even if the cluster is never dropped, which happens if the function
+        // that starts its servers holds a handle to it.
+        std::mem::forget(cluster);
         fatal!("the end");
     });
     assert!(!outcome.verdict.is_pass());
@@ -112,6 +118,7 @@ fn incoming_calls_are_counted_for_each_life() {
     });
 }
 
+/// `Cluster::end` also compares the elapsed time with the course's limit of 120 s.
 #[test]
 fn a_cluster_that_lives_too_long_fails_its_test() {
     let verdict_after = |seconds: u64| {

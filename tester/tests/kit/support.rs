@@ -1,11 +1,18 @@
 //! Ways to run a test inside a test, so that the outer one can inspect how the inner one ends.
 
+use std::collections::BTreeSet;
+
 use runner::{Judgement, Settings, TestId};
 use tester::{Backend, Cluster, ClusterOptions, Outcome, TestOptions};
 
 /// Runs `body` once in the simulator, with seed 1.
 pub(crate) fn simulate(body: impl Fn() + Send + Sync + 'static) -> Outcome {
     tester::run(Backend::Sim, 1, &TestOptions::default(), body)
+}
+
+/// Runs `body` once, without the random delays of tasks, so that its times are exact.
+pub(crate) fn simulate_without_pauses(body: impl Fn() + Send + Sync + 'static) -> Outcome {
+    tester::run(Backend::Sim, 1, &TestOptions::default().without_pauses(), body)
 }
 
 /// Simulates `body`, and returns the report of its failure, which is empty if it passes.
@@ -18,6 +25,13 @@ pub(crate) fn report_of(body: impl Fn() + Send + Sync + 'static) -> String {
 pub(crate) fn assert_passes(body: impl Fn() + Send + Sync + 'static) {
     let verdict = simulate(body).verdict;
     assert!(verdict.is_pass(), "{}", verdict.report());
+}
+
+/// Like [`assert_passes`], but no check may have been skipped either.
+#[track_caller]
+pub(crate) fn assert_passes_without_skips(body: impl Fn() + Send + Sync + 'static) {
+    let Outcome { verdict, skips, .. } = simulate(body);
+    assert_eq!((verdict.report(), skips), (Default::default(), BTreeSet::new()));
 }
 
 /// Simulates `body`, which must fail with `expected` in the first line of its report.

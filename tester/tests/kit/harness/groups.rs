@@ -1,25 +1,26 @@
-//! A harness with groups of several types, two harnesses in one test, and direct calls to servers.
+//! A harness with groups of several types, and two harnesses in one test.
 //!
 //! `start_groups(n)` starts a harness with `n` groups of three servers of [`Counts`], a counter for
 //! each key. A *nemesis* injects the faults of a schedule, and `Harness::end` compares the
-//! replicas.
+//! replicas. `add_plain` and `add_timed` add a group of another service, and return a handle to it.
+//!
+//! If some servers are out of the nemesis's reach, the test is *no full pass*: it does not fail,
+//! but it reports a skipped check.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use labrpc::ClientEnd;
-use rsm::exactly_once::{Answer, Open, Requester as _, Server, Service};
+use rsm::exactly_once::{Requester as _, Server, Service};
 use rsm::queries::Queries;
 use rsm::timed::{LogTime, Timed};
 use serde::{Deserialize, Serialize};
 use service_tester::{Harness, Setup};
-use tester::nemesis::{Fault, FaultKind, Limits, Schedule, Target};
+use tester::nemesis::{Fault, FaultKind, Schedule, Target};
 use tester::{Backend, Outcome, ServerSetup, TestOptions, hosted};
 
-use super::{Counts, Diverge, Increment, Request, faultless_schedule, schedule_with, start_groups};
-use crate::support::{assert_fails, simulate};
-
-const SECOND: Duration = Duration::from_secs(1);
+use super::{
+    Counts, Diverge, Increment, faultless_schedule, schedule_with, small_limits, start_groups,
+};
+use crate::support::{assert_fails, assert_passes_without_skips, simulate};
 
 /// A time in the middle of [`crash_of_the_second_leader`].
 const DURING_CRASH: Duration = Duration::from_millis(2500);
@@ -30,14 +31,17 @@ const STORE_RANDOM: bool = true;
 
 /// A second type of service, which holds one number. If it is timed, a 1 expires and becomes a 2.
 #[derive(Default, PartialEq, Debug, Serialize, Deserialize)]
-struct Controller(u64);
+pub(super) struct Controller(u64);
 
 impl rsm::StateMachine for Controller {
     type Request = bool;
     type Reply = ();
 
-    fn do_op(&mut self, is_random: bool) {
-        self.0 = if is_random { labrt::random_u64() } else { 1 };
+    fn do_op(&mut self, request: bool) {
+        self.0 = match request {
+            STORE_ONE => 1,
+            STORE_RANDOM => labrt::random_u64(),
+        };
     }
 }
 
@@ -62,12 +66,6 @@ impl Timed for Controller {
     fn next_deadline(&self) -> Option<LogTime> {
         (self.0 == 1).then(LogTime::default)
     }
-}
-
-#[track_caller]
-fn assert_passes_without_skips(body: impl Fn() + Send + Sync + 'static) {
-    let Outcome { verdict, skips, .. } = simulate(body);
-    assert_eq!((verdict.report(), skips), (Default::default(), BTreeSet::new()));
 }
 
 /// Expects a check to be skipped for this reason, with the advice to use `add_plain`.
@@ -143,7 +141,7 @@ fn the_deadlines_of_an_added_timed_group_expire() {
         let harness = start_groups(1);
         let clerk = harness.add_timed(3, |_| Controller::default()).clerk();
         clerk.call(STORE_ONE).unwrap();
-        labrt::sleep(SECOND);
+        labrt::sleep(Duration::from_secs(1));
         assert_eq!(clerk.query(()), Ok(Some(2)));
         harness.end();
     });
@@ -207,21 +205,28 @@ fn a_group_that_is_removed_during_its_crash_stays_down() {
 
 // ---- two harnesses ----
 
+/// Starts another harness, runs a short schedule on it, and ends it.
+fn run_second_harness() {
+    let second = start_groups(1);
+    second.nemesis(&Schedule { duration_ms: 100, ..faultless_schedule() }).finish();
+    second.end();
+}
+
 #[test]
-fn a_second_harness_without_faults_is_no_full_pass_unless_it_has_ended() {
-    let second_gets_faults = |is_first_ended| {
-        move || {
-            let first = start_groups(1);
-            if is_first_ended {
-                first.end();
-            }
-            let second = start_groups(1);
-            second.nemesis(&Schedule { duration_ms: 100, ..faultless_schedule() }).finish();
-            second.end();
-        }
-    };
-    assert_skipped("do not cover a second one", second_gets_faults(false));
-    assert_passes_without_skips(second_gets_faults(true));
+fn a_harness_that_gets_no_faults_is_no_full_pass() {
+    assert_skipped("do not cover a second one", || {
+        let _first = start_groups(1);
+        run_second_harness();
+    });
+}
+
+#[test]
+fn a_harness_that_has_ended_needs_no_faults() {
+    assert_passes_without_skips(|| {
+        let first = start_groups(1);
+        first.end();
+        run_second_harness();
+    });
 }
 
 /// The servers of both clusters have the same names. Still, the votes of the busy one must not be
@@ -249,157 +254,34 @@ fn the_elections_of_one_cluster_are_not_blamed_on_another() {
     });
 }
 
+/// Runs two harnesses concurrently, each with clients and a random schedule of its own.
+fn run_two_schedules(seed: u64) {
+    let main_schedule = Schedule::generate(seed, &small_limits());
+    let background_schedule = Schedule::generate(seed + 1000, &small_limits());
+    let harnesses = [&main_schedule, &background_schedule]
+        .map(|schedule| Harness::with_queries(schedule, |_| Counts::default()));
+    let [main, background] = &harnesses;
+
+    let nemesis = background.nemesis(&background_schedule);
+    let background_clerk = background.clerk();
+    background.repeat(move |_| background_clerk.request(Increment(1)));
+
+    main.run(&main_schedule, || {
+        let clerk = main.clerk();
+        move || _ = clerk.request(Increment(1)).unwrap()
+    });
+
+    nemesis.finish();
+    main.end();
+    background.end();
+}
+
 #[test]
 #[ignore = "endurance"]
 fn two_harnesses_pass_under_different_schedules() {
     for seed in 1..=60 {
-        let run = tester::run(Backend::Sim, seed, &TestOptions::default(), move || {
-            let mut limits = Limits::default();
-            limits.servers = vec![3];
-            limits.crowds = false;
-            let schedules = [seed, seed + 1000].map(|seed| Schedule::generate(seed, &limits));
-            let harnesses = schedules
-                .each_ref()
-                .map(|schedule| Harness::with_queries(schedule, |_| Counts::default()));
-
-            let nemesis = harnesses[1].nemesis(&schedules[1]);
-            let clerk = harnesses[1].clerk();
-            harnesses[1].repeat(move |_| clerk.request(Increment(1)));
-
-            harnesses[0].run(&schedules[0], || {
-                let clerk = harnesses[0].clerk();
-                move || _ = clerk.request(Increment(1)).unwrap()
-            });
-            nemesis.finish();
-            for harness in &harnesses {
-                harness.end();
-            }
-        });
+        let body = move || run_two_schedules(seed);
+        let run = tester::run(Backend::Sim, seed, &TestOptions::default(), body);
         assert_eq!(run.verdict.report(), "", "seed {seed}");
     }
-}
-
-// ---- tasks on servers, and their leader ----
-
-/// Each server of group 0 hands its connections to group 1 to the test, which tries them.
-#[test]
-fn the_calls_of_a_server_share_its_faults_and_end_with_it() {
-    assert_passes_without_skips(|| {
-        let harness = start_groups(1);
-        let (started, hosts) = labrt::channel::unbounded();
-        let group = harness.cluster().group(0);
-        let network = harness.cluster().network();
-        harness.cluster().make_group_start(1, 1, |_| {
-            let service = labrpc::Service::new("Controller");
-            vec![hosted([service.method::<Open<Controller>>(|()| Answer::NotLeader)], || ())]
-        });
-        harness.spawn_on_servers(move |_, host| {
-            started.send((labrt::Node::current().name().to_owned(), host.ends(1))).unwrap();
-        });
-
-        let original_ends = BTreeMap::from_iter((0..3).map(|_| hosts.recv().unwrap()));
-        let reaches = |ends: &Vec<ClientEnd>| ends[0].call::<Open<Controller>>(&()).is_ok();
-        let who_reaches = || Vec::from_iter(original_ends.values().map(reaches));
-        assert_eq!(who_reaches(), [true; 3]);
-        assert_eq!(network.calls_of("server-0-2", "Open"), 1);
-
-        // Each of these faults of a nemesis cuts S1 off.
-        let who = Target::Server(1);
-        let partition = FaultKind::Partition { one: vec![0, 2] };
-        for kind in [
-            FaultKind::Isolate { who },
-            FaultKind::Mute { who },
-            FaultKind::Deaf { who },
-            partition,
-        ] {
-            let faults = vec![Fault { at_ms: 0, lasts_ms: 1000, kind }];
-            let nemesis = harness.nemesis(&Schedule { duration_ms: 1000, ..schedule_with(faults) });
-            labrt::sleep(SECOND / 10);
-            assert_eq!(who_reaches(), [true, false, true]);
-            nemesis.finish();
-        }
-
-        // The test's own faults count too.
-        group.partition(&[0], &[1, 2]);
-        group.disconnect_all(2);
-        assert_eq!(who_reaches(), [false, true, false]);
-
-        // After a restart, S1's old ends stay dead, and its new ones work.
-        group.crash_server(1).unwrap();
-        group.start_server(1);
-        group.connect_all();
-        assert_eq!(who_reaches(), [true, false, true]);
-        let (_, new_ends) = hosts.recv().unwrap();
-        assert!(reaches(&new_ends));
-    });
-}
-
-#[test]
-fn a_task_that_outlives_its_server_is_reported_at_the_line_of_the_test() {
-    assert_fails(&format!("server-task, spawned at {}:", file!()), || {
-        let harness = start_groups(1);
-        harness.spawn_on_servers(|_, _| labrt::sleep(1000 * SECOND));
-        harness.end();
-    });
-}
-
-#[test]
-fn a_group_knows_the_leader_that_the_tester_has_observed() {
-    assert_passes_without_skips(|| {
-        let harness = start_groups(1);
-        harness.clerk().request(Increment(1)).unwrap();
-
-        let leader = harness.leader(0).expect("a request has just been answered");
-        assert_eq!(harness.cluster().group(0).observed_leader(), Some(leader));
-        harness.end();
-    });
-}
-
-// ---- direct calls to a server ----
-
-/// Restarts all servers late in the run, so that their clocks are far behind that of the test.
-/// Returns the new leader, which no client has called.
-fn idle_leader(harness: &Harness<Server<Counts>>) -> Server<Counts> {
-    labrt::sleep(10 * SECOND);
-    harness.clerk().request(Increment(1)).unwrap();
-    let group = harness.cluster().group(0);
-    group.shutdown();
-    group.start_servers();
-    labrt::sleep(3 * SECOND); // time for an election
-    harness.servers(0).swap_remove(harness.leader(0).expect("there is a leader"))
-}
-
-#[test]
-fn an_idle_new_leader_serves_reads_and_stays_in_office() {
-    assert_passes_without_skips(|| {
-        let harness = start_groups(1);
-        let leader = idle_leader(&harness);
-
-        let before = leader.rsm().raft().state();
-        assert_eq!(leader.rsm().read(SECOND, |state| state.machine().query(&1)), Ok(Some(1)));
-        labrt::sleep(3 * SECOND);
-        assert_eq!(leader.rsm().raft().state(), before);
-        harness.end();
-    });
-}
-
-#[test]
-fn the_timeouts_of_a_direct_call_follow_the_servers_clock() {
-    assert_passes_without_skips(|| {
-        let harness = start_groups(1);
-        let leader = idle_leader(&harness);
-        harness.cluster().group(0).disconnect_all(harness.leader(0).unwrap());
-        let request = || {
-            let id = rsm::sessions::Client::new().next_request();
-            rsm::exactly_once::Numbered { id, request: Request::Increment(Increment(1)) }
-        };
-
-        // The leader cannot commit, so a call with a callback and a blocking one both time out.
-        let began = labrt::now();
-        let (sender, failed) = labrt::oneshot::channel();
-        leader.rsm().submit_for_client(request(), move |result| _ = sender.send(result.is_err()));
-        assert_eq!(leader.rsm().submit_within(SECOND, request()), Err(rsm::SubmitError::TimedOut));
-        assert_eq!(failed.recv(), Ok(true));
-        assert!((SECOND..2 * SECOND).contains(&began.elapsed()), "{:?}", began.elapsed());
-    });
 }

@@ -9,11 +9,14 @@ use rsm::exactly_once::{Clerk, Server, Service};
 use rsm::queries::Queries;
 use serde::{Deserialize, Serialize};
 use service_tester::{Harness, Setup};
-use tester::nemesis::{self, Limits, Schedule};
+use tester::nemesis::{self, Schedule};
 use tester::{Backend, TestOptions};
 
-use super::faultless_schedule;
+use super::{faultless_schedule, small_limits};
 use crate::support::assert_fails;
+
+const PULLING_GROUP: u64 = 0;
+const SOURCE_GROUP: u64 = 1;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -51,14 +54,18 @@ fn copy_shard(from: &Clerk<Shards>, to: &Clerk<Shards>, bytes: usize) -> bool {
     to.call_within(CALL_TIMEOUT, shard).is_ok()
 }
 
-/// Starts two groups. Each leader of group 0 pulls a shard of this size from group 1.
+/// Starts two groups. Each leader of the pulling group copies one shard of this size.
 fn start_pulling(schedule: &Schedule, bytes: usize) -> Harness<Server<Shards>> {
     let harness = Harness::with_queries(Setup::from(schedule).groups(2), |_| Shards::default());
     harness.spawn_on_servers(move |server, host| {
         let raft = server.rsm().raft();
-        let source = host.clerk(1);
-        let destination = host.clerk(0);
-        while host.group() == 0 && !raft.state().is_stopped() {
+        let source = host.clerk(SOURCE_GROUP);
+        let destination = host.clerk(PULLING_GROUP);
+        if host.group() != PULLING_GROUP {
+            return;
+        }
+
+        while !raft.state().is_stopped() {
             labrt::sleep(Duration::from_millis(500));
             if raft.state().is_leader() && copy_shard(&source, &destination, bytes) {
                 return;
@@ -68,12 +75,9 @@ fn start_pulling(schedule: &Schedule, bytes: usize) -> Harness<Server<Shards>> {
     harness
 }
 
+/// The clients send only empty requests, so the pulled shard is nearly all of the load.
 fn pull_under_random_faults(bytes: usize) {
-    let mut limits = Limits::default();
-    limits.servers = vec![3];
-    limits.crowds = false;
-    let schedule = nemesis::schedule(&limits);
-
+    let schedule = nemesis::schedule(&small_limits());
     let harness = start_pulling(&schedule, bytes);
     harness.run(&schedule, || {
         let clerk = harness.clerk();
@@ -110,10 +114,11 @@ fn a_server_that_has_pulled_a_shard_may_not_flood_its_peers() {
         let schedule = faultless_schedule();
         let harness = start_pulling(&schedule, 100_000);
         let nemesis = harness.nemesis(&schedule);
-        labrt::sleep(Duration::from_secs(3));
+        labrt::sleep(Duration::from_secs(3)); // time for an election and the pull
 
-        let leader =
-            harness.servers(0).swap_remove(harness.leader(0).expect("there are no faults"));
+        // Bypass the clerks, and submit fifty times as much as was pulled.
+        let leader_index = harness.leader(PULLING_GROUP).expect("there are no faults");
+        let leader = harness.servers(PULLING_GROUP).swap_remove(leader_index);
         for _ in 0..50 {
             let id = rsm::sessions::Client::new().next_request();
             let entry = rsm::exactly_once::Numbered { id, request: "x".repeat(100_000) };

@@ -1,0 +1,125 @@
+//! `Harness::end` lets the replicas catch up, compares their states, and names any difference.
+//!
+//! `start_groups(n)` starts a harness with `n` groups of three servers, which keep a counter for
+//! each key. Each server also has a field `start`, which is not replicated: it is 1 on the first
+//! server to start, 2 on the second, and so on. The buggy request [`Diverge`] copies it into
+//! `counts[77]`. Reports write server 0 of group 1 as `G1.S0`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use rsm::exactly_once::Requester as _;
+use serde::{Deserialize, Serialize};
+use service_tester::Harness;
+
+use super::{Diverge, Increment, start_groups};
+use crate::support::{assert_contains, assert_fails, assert_passes, report_of};
+
+#[test]
+fn replicas_with_a_hash_map_and_a_cache_are_equal_after_restarts() {
+    assert_passes(|| {
+        let harness = start_groups(1);
+        let clerk = harness.clerk();
+        let group = harness.cluster().group(0);
+        group.shutdown_server(2);
+        for key in 0..40 {
+            assert_eq!(clerk.request(Increment(key)), Ok(1));
+        }
+
+        // The harness restarts all servers, and S2 has to catch up.
+        group.shutdown();
+        harness.end();
+        for server in harness.servers(0) {
+            assert_eq!(server.rsm().with_machine(|state| state.machine().counts.len()), 40);
+        }
+    });
+}
+
+#[test]
+fn replicas_that_differ_fail_the_test() {
+    // The servers of group 1 are the fourth to sixth to start.
+    let expected = "the states of G1.S0 and G1.S1 differ after the same log entries: `counts[77]` \
+                    is 4 on G1.S0, but 5 on G1.S1";
+    let report = report_of(|| {
+        let harness = start_groups(2);
+        let clerk = &harness.clerks()[1];
+        for key in 0..5 {
+            assert_eq!(clerk.request(Increment(key)), Ok(1));
+        }
+        clerk.request(Diverge).unwrap();
+        harness.end();
+    });
+
+    assert!(report.contains(expected) && !report.contains("snapshot"), "{report}");
+}
+
+/// `start` has its value from the constructor until a snapshot resets it to 0.
+#[test]
+fn a_difference_after_a_restore_names_it_and_the_field_that_snapshots_lack() {
+    let report = report_of(|| {
+        let harness = start_groups(1);
+        let clerk = harness.clerk();
+        let group = harness.cluster().group(0);
+
+        // Write enough for a snapshot, and restart S1 from it.
+        for key in 0..60 {
+            assert_eq!(clerk.request(Increment(key)), Ok(1));
+        }
+        group.shutdown_server(1);
+        group.start_server(1);
+        group.connect_all();
+        labrt::sleep(Duration::from_secs(2)); // time for S1 to rejoin
+
+        clerk.request(Diverge).unwrap();
+        harness.end();
+    });
+
+    for expected in [
+        "`counts[77]` is 1 on S0, but 0 on S1",
+        "S1 restarted from a snapshot at ",
+        "hint: snapshots do not preserve `start`",
+    ] {
+        assert_contains(&report, expected);
+    }
+}
+
+#[test]
+fn a_difference_is_named_by_its_path_through_any_type() {
+    type List = Vec<Option<(u64, u64)>>;
+
+    #[derive(PartialEq, Debug, Serialize, Deserialize)]
+    struct Nested {
+        lists: BTreeMap<(String, char), List>,
+        set: BTreeSet<u64>,
+    }
+
+    impl rsm::StateMachine for Nested {
+        type Request = ();
+        type Reply = ();
+        fn do_op(&mut self, (): ()) {}
+    }
+
+    let expected =
+        r#"`lists[("a\": {, ", '"')][1].1` is 0 on S0, but 1 on S1; `set[0]` is present"#;
+    assert_fails(expected, || {
+        let starts = AtomicU64::new(0);
+        let new_machine = move |_| {
+            let start = starts.fetch_add(1, Ordering::SeqCst);
+            // The key is full of characters that delimit values in `Debug` output.
+            let key = ("a\": {, ".into(), '"');
+            Nested { lists: [(key, vec![None, Some((5, start))])].into(), set: [9, start].into() }
+        };
+        let services = |rsm: &rsm::Rsm<Nested>| rsm.services(labrpc::Service::new("N")).into();
+        Harness::custom(3, new_machine, rsm::Rsm::start, services).end();
+    });
+}
+
+#[test]
+fn a_replica_that_has_stopped_fails_the_test() {
+    assert_fails("group 0 have not caught up after 15 s: S1 has stopped", || {
+        let harness = start_groups(1);
+        harness.servers(0)[1].kill();
+        harness.end();
+    });
+}
