@@ -169,13 +169,16 @@ fn a_wrong_reading_makes_up_no_endless_list() {
     #[serde(default)]
     struct Optional {
         number: u8,
+        added: u8,
     }
 
+    // The value predates `added`, so today's definition does not fit, and all older ones are tried.
     // If the struct had no fields, 253 would announce a length of eight bytes: a huge list whose
     // elements take no input.
     let read = decode_with_limit::<BTreeMap<Name, (Optional, Vec<Optional>, [u8; 8])>>;
     let value = [&[253, 0][..], &[0x7f; 8]].concat();
-    assert!(read(&early_frame(SHALLOW_MAP, &value), NO_LIMIT).is_ok());
+    let expected = (Optional { number: 253, added: 0 }, Vec::new(), [0x7f; 8]);
+    assert_eq!(read(&early_frame(SHALLOW_MAP, &value), NO_LIMIT), Ok(map(anna(), expected)));
 }
 
 /// As a `HashMap` does, this list has another order each time that it is read.
