@@ -113,7 +113,8 @@ struct Nesting<T> {
     leaf: fn() -> T,
     /// Puts a value inside another.
     wrap: fn(T) -> T,
-    /// How many levels `wrap` adds: one for each struct, enum, collection and `Some`.
+    /// How many levels `wrap` adds: one for each struct, enum, collection and `Some`, but none for
+    /// a newtype struct.
     levels_per_wrap: usize,
 }
 
