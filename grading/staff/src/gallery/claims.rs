@@ -226,4 +226,33 @@ mod tests {
         assert_eq!(commit_when("1 of 2 servers have it (S0)"), "0 of 2 false");
         assert_eq!(commit_when("2 of 2 servers have it (S0, S1)"), "1 of 2 false");
     }
+
+    /// Counts the false claims in steps of S0, when two servers have the entries 1 and 2 of T2.
+    fn count_false_with_equal_terms(steps: &[&str]) -> usize {
+        let mut run = Statements::default();
+        for (name, role) in [("S0", "leader"), ("S1", "follower")] {
+            let mut state =
+                RealState { term: 2, role: role.into(), commit: 2, ..Default::default() };
+            state.set_log(Position { index: 0, term: 0 }, [2, 2].into_iter());
+            run.servers.insert(name.into(), (0, name.into()));
+            run.states.insert(name.into(), vec![(0, state)]);
+        }
+
+        let blank = || Sentence { t: LATER, node: "S0".into(), ..Default::default() };
+        run.sentences =
+            steps.iter().map(|&text| Sentence { text: text.into(), ..blank() }).collect();
+        check(&run).false_claims.len()
+    }
+
+    #[test]
+    fn an_entry_with_another_command_need_not_count_as_a_copy() {
+        let one_copy = format!("{COMMIT}, when 1 of 2 servers have it");
+        let three_copies = format!("{COMMIT}, when 3 of 2 servers have it");
+        let rival = "S0 appends a different entry 2 of T2: 7";
+        let rival_elsewhere = "S0 appends a different entry 1 of T2: 7";
+
+        assert_eq!(count_false_with_equal_terms(&[rival, &one_copy]), 0);
+        assert_eq!(count_false_with_equal_terms(&[rival, &three_copies]), 1);
+        assert_eq!(count_false_with_equal_terms(&[rival_elsewhere, &one_copy]), 1);
+    }
 }

@@ -117,7 +117,17 @@ impl<'a> Verifier<'a> {
         let servers = self.run.servers.values().filter(|(own_group, _)| *own_group == group);
         let possible = servers.filter(|(_, node)| self.states(node, period).any(has_entry));
         let certain = possible.clone().filter(|(_, node)| self.states(node, period).all(has_entry));
-        (certain.count()..=possible.count()).contains(&count)
+        let min_count = if self.has_rival_command() { 1 } else { certain.count() };
+        (min_count..=possible.count()).contains(&count)
+    }
+
+    /// Whether the report shows two commands with the index and the term of the topic's entry,
+    /// which only a faulty Raft produces. The report counts the copies of each separately. The
+    /// recorded states have no commands, so they give only the sum of both counts.
+    fn has_rival_command(&self) -> bool {
+        let Topic { entry_index, entry_term, .. } = self.topic;
+        let step = format!("appends a different entry {entry_index} of T{entry_term}:");
+        self.run.sentences.iter().any(|sentence| sentence.text.contains(&step))
     }
 }
 
