@@ -77,9 +77,25 @@ fn is_workspace_member(name: &str) -> bool {
     binaries::crates().is_ok_and(|members| members.iter().any(|member| member == name))
 }
 
-/// Whether `text` has the word `type_name` other than after `::`. A qualified name such as
-/// `daemon::App` cannot collide.
+/// Whether the code in `text` has the word `type_name` other than after `::`. A qualified name such
+/// as `daemon::App` cannot collide, and neither can a word in a comment.
 fn uses_unqualified(text: &str, type_name: &str) -> bool {
-    let text = text.replace(&format!("::{type_name}"), "::_");
-    text.split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word == type_name)
+    text.replace(&format!("::{type_name}"), "::_")
+        .lines()
+        .filter(|line| !line.trim_start().starts_with("//"))
+        .flat_map(|line| line.split(|c: char| !c.is_alphanumeric() && c != '_'))
+        .any(|word| word == type_name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::uses_unqualified;
+
+    #[test]
+    fn only_an_unqualified_name_in_code_collides() {
+        let text = "    /// Counts the calls.\n    struct Request(daemon::App);";
+        assert!(uses_unqualified(text, "Request"));
+        assert!(!uses_unqualified(text, "App"));
+        assert!(!uses_unqualified(text, "Counts"));
+    }
 }
