@@ -88,6 +88,7 @@ fn snapshot_rpc_4c() {
         }
         labrt::sleep(SNAPSHOT_TIME);
         let after_snapshot = Entry::create(&harness, &majority_clerk, "b", "B");
+        drop(majority_clerk);
         check_log_size(&harness);
 
         // Now the majority needs the server that lags behind, and only a snapshot can bring it up
@@ -99,6 +100,7 @@ fn snapshot_rpc_4c() {
         for entry in [&before_partition, &after_snapshot, &missed[1], &missed[MISSED_PUTS - 1]] {
             entry.check(&harness, &majority_clerk);
         }
+        drop(majority_clerk);
 
         // Now all servers are connected again.
         group.partition(&[0, 1, 2], &[]);

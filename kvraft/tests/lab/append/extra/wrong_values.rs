@@ -38,7 +38,7 @@ impl Mismatch {
             Mismatch::Missing(_) => ("an acknowledged write is not lost", hints.if_lost),
         };
 
-        // If the missing letter is not the one that `write` has, an earlier write was lost.
+        // If the missing letter is not the one that `write` has, another write was lost.
         let write = match self {
             Mismatch::Missing(letter) if !write.contains(&format!("\"{letter}\"")) => {
                 format!("an acknowledged write of \"{letter}\"")
