@@ -1,8 +1,9 @@
 //! A snapshot that arrives when its receiver has already committed later entries (§7). A snapshot
 //! includes the members, so installing it would undo a membership change.
 //!
-//! A `Group` begins with the servers 0 to 2 as voters, and has 3 and 4 as spares. A spare joins as
-//! a learner, which gets the log but has no vote until it is promoted.
+//! A `Group` begins with the voters S0 to S2. `SPARE` (S3) and `SECOND_SPARE` (S4) can join as
+//! learners, which get the log but have no vote until they are promoted. The tests run
+//! `without_pauses`, so the leader changes only when a test causes it.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use raft::InstallSnapshot;
 use raft::messages::InstallSnapshotArgs;
 use tester::{assert_eq, lab_test};
 
-use crate::group::{Group, add_learner, id, without_pauses};
+use crate::group::{Group, SPARE, add_learner, id, other_voters, without_pauses};
 
 /// The follower has no snapshot of its own, and has committed a change after the leader's snapshot.
 #[test]
@@ -18,7 +19,7 @@ fn a_late_snapshot_takes_back_no_change() {
     lab_test!(without_pauses(), || {
         let group = Group::start("Test: a late snapshot");
         let leader = group.leader();
-        let follower = (leader + 1) % 3;
+        let [follower, _] = other_voters(leader);
 
         // Build the request that the leader would send now, and keep it for later.
         group.commit(leader);
@@ -31,13 +32,13 @@ fn a_late_snapshot_takes_back_no_change() {
         });
 
         // The follower moves on to other members.
-        group.change(&add_learner(3));
+        group.change(&add_learner(SPARE));
         group.assert_catches_up(follower, "a voter");
 
         // The old request arrives, and must change nothing.
         let state = || group.raft(follower).inspect(|node| (node.commit(), node.members()));
         let before = state();
-        let name = group.cluster.group(0).server_name(follower);
+        let name = group.servers().server_name(follower);
         group.cluster.make_client().end_to(name).call::<InstallSnapshot>(&args).unwrap();
         assert_eq!(state(), before, "a late snapshot: the commit falls, or the members change");
         group.cluster.end();

@@ -1,7 +1,9 @@
-//! Learners get entries. They count towards no majority, and never lead.
+//! Learners receive the log, but they count towards no majority and never lead (dissertation
+//! §4.2.1).
 //!
-//! A `Group` begins with the servers 0 to 2 as voters, and has 3 and 4 as spares. A spare joins as
-//! a learner, which gets the log but has no vote until it is promoted.
+//! A `Group` begins with the voters S0 to S2. `SPARE` (S3) and `SECOND_SPARE` (S4) can join as
+//! learners, which get the log but have no vote until they are promoted. The tests run
+//! `without_pauses`, so the leader changes only when a test causes it.
 
 use std::time::Duration;
 
@@ -9,9 +11,14 @@ use labrt::sleep;
 use raft::Change;
 use tester::{assert_eq, lab_test};
 
-use crate::group::{COMMIT_TIMEOUT, Group, add_learner, id, without_pauses};
+use crate::group::{
+    CATCH_UP_TIME, COMMIT_TIMEOUT, ELECTION_TIME, Group, RETRY_TIMEOUT, SPARE, SPARES, add_learner,
+    id, other_voters, without_pauses,
+};
 
-const LEARNERS: [usize; 2] = [3, 4];
+// The members after `start_with_learners`.
+const VOTERS: [usize; 3] = [0, 1, 2];
+const LEARNERS: [usize; 2] = SPARES;
 
 /// Three voters and two learners, all with the whole log.
 fn start_with_learners(title: &str) -> Group {
@@ -21,7 +28,7 @@ fn start_with_learners(title: &str) -> Group {
         group.assert_catches_up(learner, "a new learner");
     }
     // A server that has begun with an empty disk counts for nothing until it has recovered.
-    sleep(Duration::from_secs(2));
+    sleep(CATCH_UP_TIME);
     group.commit(group.leader());
     group
 }
@@ -34,11 +41,13 @@ fn a_leader_with_the_learners_is_a_minority() {
         let leader = group.leader();
         let raft = group.raft(leader);
 
-        // It must neither confirm a read, nor commit, nor stay in office.
+        // The answers of the learners must not confirm a read.
         group.partition(&[leader, LEARNERS[0], LEARNERS[1]]);
         let proposed = raft.propose(b"x".to_vec()).unwrap();
         let read = raft.read_index(COMMIT_TIMEOUT);
         assert!(read.is_err(), "only learners answer S{leader}, and it has confirmed a read (§8)");
+
+        // Nor may they commit the entry, or keep the leader in office beyond its election timeout.
         sleep(Duration::from_secs(2));
         let is_committed = raft.inspect(|node| node.commit() >= proposed.index);
         assert!(!is_committed, "only learners answer S{leader}, and it commits without a majority");
@@ -63,10 +72,12 @@ fn two_voters_need_no_learner() {
         let raft = group.raft(leader);
         let before = group.raft(leader).state();
 
-        group.partition(&[leader, (leader + 1) % 3]);
+        let [follower, _] = other_voters(leader);
+        group.partition(&[leader, follower]);
         let read = raft.read_index(Duration::from_millis(250));
         assert!(read.is_ok(), "two of three voters answer, and a read is not confirmed: {read:?}");
-        sleep(Duration::from_secs(3));
+
+        sleep(ELECTION_TIME);
         assert_eq!(raft.state(), before, "two of three voters answer, and S{leader} steps down");
         group.commit(leader);
         group.cluster.end();
@@ -78,21 +89,21 @@ fn two_voters_need_no_learner() {
 fn leadership_is_transferred_to_a_voter() {
     lab_test!(without_pauses(), || {
         let group = start_with_learners("Test: transfers beside learners");
-        for slow in [&[0, 1, 2][..], &LEARNERS] {
+        for slow in [VOTERS.as_slice(), &LEARNERS] {
             for &server in slow {
                 group.set_latency(server, Duration::from_millis(10));
             }
-            let old = group.leader();
-            group.commit(old);
+            let old_leader = group.leader();
+            group.commit(old_leader);
             sleep(Duration::from_millis(50));
 
-            let transfer = group.raft(old).transfer_leadership(None);
+            let transfer = group.raft(old_leader).transfer_leadership(None);
             assert_eq!(transfer, Ok(()), "a transfer in a healthy group");
 
             for &server in slow {
                 group.set_latency(server, Duration::ZERO);
             }
-            group.commit(group.successor_of(old));
+            group.commit(group.successor_of(old_leader));
         }
 
         // Naming a learner does not help either.
@@ -102,55 +113,63 @@ fn leadership_is_transferred_to_a_voter() {
     });
 }
 
+/// An operator adds a learner with a mistyped address, and then corrects it.
 #[test]
 fn a_member_is_called_at_its_new_address() {
     lab_test!(without_pauses(), || {
         let group = Group::start("Test: a wrong address is corrected");
-        group.change(&Change::Add { id: id(3), address: "wrong".to_owned() });
-        group.change(&Change::Move { id: id(3), address: "3".to_owned() });
-        group.assert_catches_up(3, "which has moved to another address");
+        group.change(&Change::Add { id: id(SPARE), address: "wrong".to_owned() });
+        group.change(&Change::Move { id: id(SPARE), address: SPARE.to_string() });
+        group.assert_catches_up(SPARE, "which has moved to another address");
         group.cluster.end();
     });
 }
 
-/// S3 stores the entry with which the leader tests it, and its disk is full when its promotion
-/// arrives. Without the old leader, a candidate needs the votes of all three others.
+/// A promotion can be committed without the promoted server, which then still takes itself for a
+/// learner. It must vote anyway: without the old leader, a majority of four needs all three others.
 #[test]
 fn a_server_that_has_missed_its_promotion_votes() {
     lab_test!(without_pauses(), || {
         let group = start_with_learners("Test: a new voter takes itself for a learner");
-        let old = group.leader();
+        let old_leader = group.leader();
         let knows_promotion =
-            |server| group.raft(server).inspect(|node| node.members().voters.contains(id(3)));
+            |server| group.raft(server).inspect(|node| node.members().voters.contains(id(SPARE)));
 
-        // Fill its disk as soon as the leader has appended the promotion, which is then in flight.
-        group.set_latency(3, Duration::from_millis(20));
+        // S3 must store the entry with which the leader first checks that it keeps up, but not the
+        // promotion. A slow link leaves time to fill its disk while the promotion is in flight.
+        group.set_latency(SPARE, Duration::from_millis(20));
         let operator = group.clone();
-        let promotion = tester::spawn(move || operator.change(&Change::Promote(id(3))));
-        let deadline = labrt::now() + 5 * COMMIT_TIMEOUT;
-        while !knows_promotion(old) && labrt::now() < deadline {
+        let promotion = tester::spawn(move || operator.change(&Change::Promote(id(SPARE))));
+        let deadline = labrt::now() + RETRY_TIMEOUT;
+        while !knows_promotion(old_leader) && labrt::now() < deadline {
             sleep(Duration::from_millis(1));
         }
-        group.fill_disk(3);
+        group.fill_disk(SPARE);
         promotion.join().unwrap();
 
-        group.partition(&[old]);
+        group.partition(&[old_leader]);
         sleep(Duration::from_millis(50)); // the last messages of the old leader have arrived
-        assert!(!knows_promotion(3), "S3 has a full disk, and has accepted an entry");
+        assert!(!knows_promotion(SPARE), "S3 has a full disk, and has accepted an entry");
 
         // By its own log, S3 is still a learner, but the election needs its vote.
-        group.free_disk(3);
-        let deadline = labrt::now() + 5 * COMMIT_TIMEOUT;
-        while !(0..4).any(|server| server != old && group.raft(server).state().is_leader()) {
-            assert!(
-                labrt::now() < deadline,
-                "three of four voters are connected, S3 has missed its promotion, and there is no \
-                 leader\n\
-                 hint: does a server answer every candidate, even as a learner by its own log?"
-            );
-            sleep(Duration::from_millis(20));
-        }
-        group.assert_catches_up(3, "which has missed its promotion");
+        group.free_disk(SPARE);
+        assert_elects_successor(&group, old_leader);
+        group.assert_catches_up(SPARE, "which has missed its promotion");
         group.cluster.end();
     });
+}
+
+/// Waits until one of the four voters, including the promoted spare, has replaced `old_leader`.
+fn assert_elects_successor(group: &Group, old_leader: usize) {
+    let is_successor = |server| server != old_leader && group.raft(server).state().is_leader();
+    let deadline = labrt::now() + RETRY_TIMEOUT;
+    while !(0..=SPARE).any(is_successor) {
+        assert!(
+            labrt::now() < deadline,
+            "three of four voters are connected, S3 has missed its promotion, and there is no \
+             leader\n\
+             hint: does a server answer every candidate, even as a learner by its own log?"
+        );
+        sleep(Duration::from_millis(20));
+    }
 }

@@ -10,6 +10,7 @@ mod only_voter;
 mod operators;
 mod recovering;
 mod rules;
+mod server;
 mod silent_voters;
 mod slow_snapshots;
 mod snapshot_terms;

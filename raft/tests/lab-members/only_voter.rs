@@ -1,7 +1,8 @@
 //! A group shrinks to one voter, which is a majority by itself, and grows again.
 //!
-//! A `Group` begins with the servers 0 to 2 as voters, and has 3 and 4 as spares. A spare joins as
-//! a learner, which gets the log but has no vote until it is promoted.
+//! A `Group` begins with the voters S0 to S2. `SPARE` (S3) and `SECOND_SPARE` (S4) can join as
+//! learners, which get the log but have no vote until they are promoted. The tests run
+//! `without_pauses`, so the leader changes only when a test causes it.
 
 use std::time::Duration;
 
@@ -9,37 +10,49 @@ use labrt::sleep;
 use raft::Change;
 use tester::lab_test;
 
-use crate::group::{COMMIT_TIMEOUT, Group, add_learner, id, without_pauses};
+use crate::group::{
+    COMMIT_TIMEOUT, ELECTION_TIME, Group, SPARE, add_learner, id, other_voters, without_pauses,
+};
 
-/// Removes one of the three voters. Returns the leader and the other voter.
-fn shrink_to_two(group: &Group) -> (usize, usize) {
+/// The voters that remain after the first removal.
+struct TwoVoters {
+    leader: usize,
+    follower: usize,
+}
+
+/// Removes one of the leader's two followers.
+fn shrink_to_two(group: &Group) -> TwoVoters {
     let leader = group.leader();
     group.commit(leader);
-    group.change(&Change::Remove(id((leader + 1) % 3)));
-    (leader, (leader + 2) % 3)
+    let [removed, follower] = other_voters(leader);
+    group.change(&Change::Remove(id(removed)));
+    TwoVoters { leader, follower }
 }
 
 /// Removes two of the three voters. Returns the last one.
 fn shrink_to_one(group: &Group) -> usize {
-    let (leader, follower) = shrink_to_two(group);
+    let TwoVoters { leader, follower } = shrink_to_two(group);
     group.change(&Change::Remove(id(follower)));
     leader
 }
 
-/// Messages take time, and the reads follow each other without a pause. So one of them waits for
-/// the follower when it is removed.
+/// Reads follow each other without a pause over a slow link, so one of them is waiting for the
+/// follower at the moment of its removal. The leader must then confirm that read by itself.
 #[test]
 fn a_read_does_not_wait_for_a_removed_voter() {
+    const LATENCY: Duration = Duration::from_millis(23);
+    /// Each read takes a round trip, and this many round trips outlast the removal.
+    const READS: usize = 20;
+
     lab_test!(without_pauses(), || {
         let group = Group::start("Test: a voter is removed during a read");
-        let (leader, follower) = shrink_to_two(&group);
-        group.set_latency(follower, Duration::from_millis(23));
+        let TwoVoters { leader, follower } = shrink_to_two(&group);
+        group.set_latency(follower, LATENCY);
 
-        // Twenty round trips outlast the removal.
         let raft = group.raft(leader);
         let operator = group.clone();
         let removal = tester::spawn(move || operator.change(&Change::Remove(id(follower))));
-        for _ in 0..20 {
+        for _ in 0..READS {
             let read = raft.read_index(COMMIT_TIMEOUT);
             assert!(
                 read.is_ok(),
@@ -52,14 +65,15 @@ fn a_read_does_not_wait_for_a_removed_voter() {
     });
 }
 
-/// The learner may have entries of the old term that the voter had not saved.
+/// The only voter has no rival, but it must still not resume its old term. A learner may have
+/// entries of that term that the voter had not saved, and would mistake new entries for those.
 #[test]
 fn the_only_voter_leads_in_a_new_term_after_a_restart() {
     lab_test!(without_pauses(), || {
         let group = Group::start("Test: the only voter restarts beside a learner");
         let voter = shrink_to_one(&group);
-        group.change(&add_learner(3));
-        group.assert_catches_up(3, "a new learner");
+        group.change(&add_learner(SPARE));
+        group.assert_catches_up(SPARE, "a new learner");
 
         let term_before = group.raft(voter).state().term;
         group.restart(voter);
@@ -73,19 +87,20 @@ fn the_only_voter_leads_in_a_new_term_after_a_restart() {
     });
 }
 
-/// The leader was elected as the only voter, when it needed no answers.
+/// A leader that is elected as the only voter needs no answers to stay in office. Check-quorum must
+/// begin to apply to it when the group gains a second voter.
 #[test]
 fn a_leader_that_was_the_only_voter_steps_down_when_it_is_cut_off() {
     lab_test!(without_pauses(), || {
         let group = Group::start("Test: a group grows from one voter, which is then cut off");
         let voter = shrink_to_one(&group);
         group.restart(voter);
-        group.change(&add_learner(3));
-        group.change(&Change::Promote(id(3)));
+        group.change(&add_learner(SPARE));
+        group.change(&Change::Promote(id(SPARE)));
 
         // Now it needs the second voter's answers to stay in office.
         group.disconnect(voter);
-        sleep(Duration::from_secs(3));
+        sleep(ELECTION_TIME);
         let raft = group.raft(voter);
         let still_leads = raft.inspect(|node| node.is_leader() && node.config().rules.check_quorum);
         assert!(

@@ -3,8 +3,9 @@
 //! Such a server replies and stores entries like any other, but it counts towards no majority until
 //! its recovery is complete (`recovery.rs` in raft/core).
 //!
-//! A `Group` begins with the servers 0 to 2 as voters, and has 3 and 4 as spares. A spare joins as
-//! a learner, which gets the log but has no vote until it is promoted.
+//! A `Group` begins with the voters S0 to S2. `SPARE` (S3) and `SECOND_SPARE` (S4) can join as
+//! learners, which get the log but have no vote until they are promoted. The tests run
+//! `without_pauses`, so the leader changes only when a test causes it.
 
 use std::time::Duration;
 
@@ -14,10 +15,16 @@ use raft::consensus::{ChangeRejected, Past, Rules};
 use raft::{Change, Tuning};
 use tester::{assert_eq, lab_test};
 
-use crate::group::{COMMIT_TIMEOUT, Group, add_learner, id, other_voters, without_pauses};
+use crate::group::{
+    COMMIT_TIMEOUT, Group, SECOND_SPARE, SPARE, SPARES, add_learner, id, other_voters,
+    without_pauses,
+};
 
 /// A recovery takes at least the maximum election timeout, which these tests set to this value.
 const RECOVERY_TIME: Duration = Duration::from_millis(1500);
+
+/// The timeout of a change that must still be pending when a partition heals.
+const OPERATOR_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts a group without check-quorum, so that its leader stays in office when it lacks a
 /// majority. Returns the group and that leader.
@@ -33,7 +40,7 @@ fn start(title: &str) -> (Group, usize) {
 
 /// Restarts a server with an empty disk. It is cut off until the test connects it.
 fn lose_disk(group: &Group, server: usize) {
-    let servers = group.cluster.group(0);
+    let servers = group.servers();
     servers.shutdown_server(server);
     servers.erase_disk(server);
     servers.start_server(server);
@@ -44,6 +51,11 @@ fn recovery_state(group: &Group, server: usize) -> Past {
     group.raft(server).inspect(|node| node.past())
 }
 
+/// Whether `server` is a voter according to the latest members in the log of `leader`.
+fn counts_as_voter(group: &Group, leader: usize, server: usize) -> bool {
+    group.raft(leader).inspect(|node| node.members().voters.contains(id(server)))
+}
+
 /// Wipes a server's disk, and returns when it has the whole log again but is still recovering.
 fn begin_recovery(group: &Group, server: usize) {
     lose_disk(group, server);
@@ -52,6 +64,7 @@ fn begin_recovery(group: &Group, server: usize) {
     assert_eq!(recovery_state(group, server), Past::Recovering, "S{server} has just lost its disk");
 }
 
+/// Gives a recovery ample time, and checks that the server is a full member afterwards.
 #[track_caller]
 fn assert_recovers(group: &Group, server: usize) {
     sleep(2 * RECOVERY_TIME);
@@ -96,14 +109,15 @@ fn a_recovering_voter_does_not_allow_a_removal() {
 fn a_recovering_learner_is_not_promoted() {
     lab_test!(without_pauses(), || {
         let (group, leader) = start("Test: a promotion during a recovery");
-        group.change(&add_learner(3));
+        group.change(&add_learner(SPARE));
         assert_recovers(&group, 3); // a new server cannot be told from one that lost its disk
         begin_recovery(&group, 3);
 
-        let promote = || group.raft(leader).change_members(&Change::Promote(id(3)), COMMIT_TIMEOUT);
+        let promote =
+            || group.raft(leader).change_members(&Change::Promote(id(SPARE)), COMMIT_TIMEOUT);
         assert_eq!(
             promote(),
-            Err(ChangeRejected::Behind { id: id(3), entries: 0 }.into()),
+            Err(ChangeRejected::Behind { id: id(SPARE), entries: 0 }.into()),
             "the wrong answer to the promotion of S3, which has the whole log but is recovering"
         );
 
@@ -118,12 +132,12 @@ fn a_recovering_learner_is_not_promoted() {
 fn a_recovering_voter_can_be_replaced() {
     lab_test!(without_pauses(), || {
         let (group, leader) = start("Test: a recovering voter is replaced");
-        let wiped = (leader + 1) % 3;
-        group.change(&add_learner(3));
+        let [wiped, _] = other_voters(leader);
+        group.change(&add_learner(SPARE));
         assert_recovers(&group, 3);
         begin_recovery(&group, wiped);
 
-        for change in [Change::Promote(id(3)), Change::Remove(id(wiped))] {
+        for change in [Change::Promote(id(SPARE)), Change::Remove(id(wiped))] {
             let outcome = group.raft(leader).change_members(&change, COMMIT_TIMEOUT);
             assert_eq!(
                 outcome,
@@ -136,40 +150,45 @@ fn a_recovering_voter_can_be_replaced() {
     });
 }
 
-/// The leader of five voters has appended a removal, and is then cut off with one healthy voter and
-/// the wiped one. The two healthy servers overlap every majority of the four new voters. But the
-/// removal is not committed, so the wiped server may have elected another leader together with the
-/// two that are out of reach.
+/// A recovery completes only once the leader is sure that it has not been deposed. Here, a leader
+/// of five voters appends the removal of S4, and is then partitioned:
+///
+/// ```text
+///   leader  healthy  wiped  |  S3  S4
+/// ```
+///
+/// Every majority of the four new voters includes `leader` or `healthy`, which seems to rule out
+/// another leader. But the removal is not committed, so S3 and S4 may have elected one under the
+/// old members, with a vote that `wiped` has forgotten.
 #[test]
 fn a_recovery_waits_for_an_uncommitted_removal() {
     lab_test!(without_pauses(), || {
         let (group, leader) = start("Test: a recovery during a removal");
-        for new in [3, 4] {
-            group.change(&add_learner(new));
-            group.change(&Change::Promote(id(new)));
+        for spare in SPARES {
+            group.change(&add_learner(spare));
+            group.change(&Change::Promote(id(spare)));
         }
 
         let [healthy, wiped] = other_voters(leader);
         lose_disk(&group, wiped);
         sleep(RECOVERY_TIME);
 
-        // The leader first tests the remaining voters with an entry. That needs S3, whose slow link
-        // then leaves time to cut it off before it acknowledges the change.
-        group.set_latency(3, Duration::from_millis(30));
+        // Before a removal, the leader checks with an entry that the remaining voters can commit.
+        // That needs S3, whose slow link then leaves time to cut it off before it acknowledges the
+        // removal itself.
+        group.set_latency(SPARE, Duration::from_millis(30));
         let raft = group.raft(leader);
         let removal = tester::spawn(move || {
-            raft.change_members(&Change::Remove(id(4)), Duration::from_secs(30))
+            raft.change_members(&Change::Remove(id(SECOND_SPARE)), OPERATOR_TIMEOUT)
         });
-        let has_appended =
-            || !group.raft(leader).inspect(|node| node.members().voters.contains(id(4)));
-        while !has_appended() && !removal.is_finished() {
+        while counts_as_voter(&group, leader, SECOND_SPARE) && !removal.is_finished() {
             sleep(Duration::from_millis(1));
         }
 
         // The wiped server returns while the removal cannot be committed.
         let cut = LinkFaults { cut_replies: true, ..LinkFaults::default() };
-        let servers = group.cluster.group(0);
-        servers.set_link(leader, 3, cut);
+        let servers = group.servers();
+        servers.set_link(leader, SPARE, cut);
         group.partition(&[leader, healthy, wiped]);
         sleep(RECOVERY_TIME);
         assert_eq!(
@@ -180,7 +199,7 @@ fn a_recovery_waits_for_an_uncommitted_removal() {
         );
 
         // Once the removal is committed, the recovery can complete.
-        servers.set_link(leader, 3, LinkFaults::default());
+        servers.set_link(leader, SPARE, LinkFaults::default());
         group.heal();
         assert_eq!(removal.join().unwrap(), Ok(()));
         assert_recovers(&group, wiped);

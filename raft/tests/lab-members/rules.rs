@@ -1,5 +1,5 @@
-//! The rules of §6, checked at each start and after each step of every server. Only a simulation
-//! shows the steps.
+//! Checks the rules for membership changes (§6 of the Raft paper) at each start and after each step
+//! of every server. Servers report their steps only in a simulation, and not on real threads.
 //!
 //! Each server gets an observer, and all observers of a run share the [`Facts`] that they have
 //! seen. A violation ends the run through `broken`, with the name of the rule and the details.
@@ -13,14 +13,14 @@ use raft::consensus::{Member, Members, Node, RoleKind};
 use raft::observer::{self, Observer, Step};
 use raft::{Command, Index, ServerId, Term};
 
-/// The facts that any server of the run has shown.
+/// What the observers of all servers have seen so far.
 #[derive(Default)]
 struct Facts {
     /// The highest commit index.
     commit: Index,
     /// The committed entries that change the members.
     changes: BTreeMap<Index, Command>,
-    /// The candidate, by term and voter.
+    /// The candidate for which each server has voted in each term.
     votes: BTreeMap<(Term, ServerId), ServerId>,
 }
 
@@ -32,10 +32,11 @@ struct ServerObserver {
 }
 
 /// Checks all servers that start from now on.
-pub fn check_run() {
+pub fn register_observers() {
     let facts = Arc::new(Mutex::new(Facts::default()));
     observer::register(move |start| {
-        check_saved(start.node, &facts.lock(), "after a restart");
+        check_snapshot_members(start.node, &facts.lock(), "after a restart");
+        check_members_in_use(start.node, "after a restart");
         Box::new(ServerObserver { facts: Arc::clone(&facts), members: start.node.members() })
     });
 }
@@ -46,7 +47,8 @@ impl Observer for ServerObserver {
         let facts = &mut *self.facts.lock();
         facts.record(node);
 
-        check_saved(node, facts, "after a step");
+        check_snapshot_members(node, facts, "after a step");
+        check_members_in_use(node, "after a step");
         check_roles(node);
         match (step.before.role, node.role()) {
             (RoleKind::Leader, RoleKind::Leader) => check_change(node, self.members),
@@ -75,40 +77,33 @@ impl Facts {
     }
 }
 
-/// The members in an entry, or the first ones that this server knows.
-fn members_in(node: &Node, entry: Option<&Command>) -> Members {
-    let list = entry.and_then(|entry| Member::decode(entry));
-    list.map_or(node.config().members.unwrap_or_default(), |list| Members::of(&list))
-}
-
-/// For example, "the voters [S0 S1] and the learners [S3]".
-fn describe(members: Members) -> String {
-    let [voters, learners] = [members.voters, members.learners]
-        .map(|set| set.iter().map(|id| id.to_string()).collect::<Vec<_>>().join(" "));
-    format!("the voters [{voters}] and the learners [{learners}]")
-}
-
-/// A snapshot has the members that were committed at its index, and a server uses the latest
-/// members in its snapshot and its log.
-fn check_saved(node: &Node, facts: &Facts, when: &str) {
-    let me = node.id();
+/// A snapshot must have the members that were committed at its last index. `when` begins the report
+/// of a violation.
+fn check_snapshot_members(node: &Node, facts: &Facts, when: &str) {
     let base = node.base().index;
-    let in_snapshot = node.snapshot().and_then(|snapshot| snapshot.members.as_ref());
+    let in_snapshot = entry_in_snapshot(node);
     let committed = facts.changes.range(..=base).next_back().map(|(_, entry)| entry);
     if in_snapshot != committed {
-        let actual = describe(members_in(node, in_snapshot));
-        let expected = describe(members_in(node, committed));
+        let me = node.id();
+        let actual = describe(members_or_initial(node, in_snapshot));
+        let expected = describe(members_or_initial(node, committed));
         let detail =
             format!("{when}, that of {me} up to {base} has {actual}; the log had {expected} (§7)");
         broken("members of a snapshot", &detail);
     }
+}
 
-    let in_log = node.entries().map(|(_, entry)| &entry.command);
-    let latest = in_log.filter(|entry| Member::decode(entry).is_some()).last();
-    let saved = members_in(node, latest.or(in_snapshot));
-    if node.members() != saved {
-        let [uses, saved] = [node.members(), saved].map(describe);
-        let detail = format!("{when}, {me} uses {uses}; its snapshot and log have {saved} (§6)");
+/// A server must use the latest members in its log, committed or not, or else those in its
+/// snapshot.
+fn check_members_in_use(node: &Node, when: &str) {
+    let commands = node.entries().map(|(_, entry)| &entry.command);
+    let latest_in_log = commands.filter(|command| Member::decode(command).is_some()).last();
+    let latest = members_or_initial(node, latest_in_log.or(entry_in_snapshot(node)));
+    if node.members() != latest {
+        let me = node.id();
+        let used = describe(node.members());
+        let saved = describe(latest);
+        let detail = format!("{when}, {me} uses {used}; its snapshot and log have {saved} (§6)");
         broken("members of a server", &detail);
     }
 }
@@ -127,9 +122,10 @@ fn check_roles(node: &Node) {
     }
 }
 
-/// A leader changes the voters only when those `before` are committed.
+/// A leader may change the voters only once the previous ones, which it had `before` this step, are
+/// committed. The new voters may be committed already too, if the leader alone is their majority.
 fn check_change(node: &Node, before: Members) {
-    let committed = members_in(node, node.members_entry(node.commit()));
+    let committed = members_or_initial(node, node.members_entry(node.commit()));
     let voters = node.members().voters;
     let has_changed = voters != before.voters;
     let is_either_committed = committed.voters == before.voters || committed.voters == voters;
@@ -150,4 +146,25 @@ fn check_election(node: &Node, facts: &Facts) {
         let detail = format!("{me} has {members}, and is elected in {term} by a minority (§6)");
         broken("a leader needs a majority of its latest voters", &detail);
     }
+}
+
+/// The membership entry in the server's snapshot, if the snapshot covers a change.
+fn entry_in_snapshot(node: &Node) -> Option<&Command> {
+    node.snapshot()?.members.as_ref()
+}
+
+/// Decodes a membership entry. Without one, returns the initial members in the server's
+/// configuration.
+fn members_or_initial(node: &Node, entry: Option<&Command>) -> Members {
+    match entry.and_then(|entry| Member::decode(entry)) {
+        Some(list) => Members::of(&list),
+        None => node.config().members.unwrap_or_default(),
+    }
+}
+
+/// For example, "the voters [S0 S1] and the learners [S3]".
+fn describe(members: Members) -> String {
+    let [voters, learners] = [members.voters, members.learners]
+        .map(|set| set.iter().map(|id| id.to_string()).collect::<Vec<_>>().join(" "));
+    format!("the voters [{voters}] and the learners [{learners}]")
 }

@@ -1,8 +1,9 @@
 //! Membership changes while a voter is down. A change needs a majority of the new voters: no fewer,
 //! or the group would stall, and no more, or a dead machine could never be replaced.
 //!
-//! A `Group` begins with the servers 0 to 2 as voters, and has 3 and 4 as spares. A spare joins as
-//! a learner, which gets the log but has no vote until it is promoted.
+//! A `Group` begins with the voters S0 to S2. `SPARE` (S3) and `SECOND_SPARE` (S4) can join as
+//! learners, which get the log but have no vote until they are promoted. The tests run
+//! `without_pauses`, so the leader changes only when a test causes it.
 
 use std::time::Duration;
 
@@ -10,51 +11,60 @@ use raft::Change;
 use raft::consensus::{ChangeRejected, MemberKind};
 use tester::{assert_eq, lab_test};
 
-use crate::group::{COMMIT_TIMEOUT, Group, add_learner, id, other_voters, without_pauses};
+use crate::group::{
+    CATCH_UP_TIME, COMMIT_TIMEOUT, Group, SPARE, add_learner, id, other_voters, without_pauses,
+};
 
-/// The first change of a group also asks every member whether its build supports changes.
+/// None of the three steps of a replacement may wait for the dead server. That includes the group's
+/// very first change, before which the leader asks every member whether its version supports
+/// changes.
 #[test]
 fn a_silent_voter_can_be_replaced() {
     lab_test!(without_pauses(), || {
         let group = Group::start("Test: a silent voter is replaced");
         let leader = group.leader();
-        let silent = (leader + 1) % 3;
+        let [silent, _] = other_voters(leader);
         group.commit(leader);
-        group.cluster.group(0).shutdown_server(silent);
+        group.servers().shutdown_server(silent);
 
-        for change in [add_learner(3), Change::Promote(id(3)), Change::Remove(id(silent))] {
+        for change in [add_learner(SPARE), Change::Promote(id(SPARE)), Change::Remove(id(silent))] {
             let outcome = group.raft(leader).change_members(&change, COMMIT_TIMEOUT);
             assert_eq!(outcome, Ok(()), "{change:?} has a majority without the silent S{silent}");
-            labrt::sleep(Duration::from_secs(2)); // the new server gets ready to vote
+            labrt::sleep(CATCH_UP_TIME); // the new server gets ready to vote
         }
 
+        // The spare has taken the place of the silent voter.
         let members = group.committed_members();
         let voters = members.iter().filter(|member| member.kind == MemberKind::Voter);
-        let expected: Vec<_> = (0..4).filter(|server| *server != silent).map(id).collect();
+        let expected: Vec<_> = (0..=SPARE).filter(|server| *server != silent).map(id).collect();
         assert_eq!(voters.map(|member| member.id).collect::<Vec<_>>(), expected);
         group.commit(leader);
         group.cluster.end();
     });
 }
 
-/// Immediately after the crash, the leader still believes that the voter is up, and only the entry
-/// with which it tests the remaining voters shows that it is not.
+/// Removing the healthy follower would stall the group, so the leader must refuse. Immediately
+/// after the crash it still believes that the silent voter is up. It finds out because, before a
+/// removal, it appends an entry to check that the remaining voters can commit.
 #[test]
 fn a_silent_voter_does_not_allow_a_removal() {
     lab_test!(without_pauses(), || {
         let group = Group::start("Test: a removal while a voter is silent");
-        group.change(&add_learner(3));
+        group.change(&add_learner(SPARE));
         let leader = group.leader();
         let [silent, healthy] = other_voters(leader);
         group.assert_catches_up(silent, "a voter");
         let members_before = group.committed_members();
 
         // Without the healthy follower, every commit would need the silent one.
-        group.cluster.group(0).shutdown_server(silent);
+        group.servers().shutdown_server(silent);
         let remove = || {
             let timeout = Duration::from_millis(100);
             group.raft(leader).change_members(&Change::Remove(id(healthy)), timeout)
         };
+
+        // The first attempt comes right after the crash, and the second once the leader has
+        // noticed.
         for how_long in ["a moment", "seconds"] {
             assert_eq!(
                 remove(),

@@ -3,6 +3,7 @@
 //!
 //! The server under test is a follower, and the test plays its leader.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,8 +20,13 @@ use crate::group::{id, without_pauses};
 /// The snapshot up to this index takes [`SLOW_WRITE`] to write. All other writes are fast.
 const SLOW_INDEX: u64 = 10;
 const SLOW_WRITE: Duration = Duration::from_secs(1);
+
+/// The server whose part the test plays.
+const LEADER: usize = 1;
+
 /// The term of the leader and of all its entries.
 const TERM: Term = Term::new(1);
+
 /// Long enough for the follower to handle a request, and much shorter than the slow write.
 const HANDLING_TIME: Duration = Duration::from_millis(50);
 
@@ -29,9 +35,26 @@ fn state_at(index: u64) -> Vec<u8> {
     format!("the state up to {index}").into_bytes()
 }
 
+/// The test sends no heartbeats, so the follower needs an election timeout that outlasts the test.
+fn without_elections() -> Tuning {
+    let mut tuning = Tuning::paper();
+    tuning.timing.election_min = 60_000;
+    tuning.timing.election_max = 61_000;
+    tuning
+}
+
 /// Keeps what is written on a second disk in memory, from which a server can restart.
 struct SlowDisk {
     content: Persister,
+}
+
+impl SlowDisk {
+    /// A persister that begins with the content of `disk`, and writes to it after a delay.
+    fn wrap(disk: &Persister) -> Persister {
+        let records = disk.records().iter().map(|record| Arc::from(&record[..])).collect();
+        let content = Content { header: disk.header(), records, snapshot: disk.stored_snapshot() };
+        Persister::on(Box::new(SlowDisk { content: disk.clone() }), content)
+    }
 }
 
 impl Medium for SlowDisk {
@@ -58,17 +81,10 @@ impl Follower {
     }
 
     fn start(disk: Persister) -> Follower {
-        let records = disk.records().iter().map(|record| Arc::from(&record[..])).collect();
-        let content = Content { header: disk.header(), records, snapshot: disk.stored_snapshot() };
-        let persister = Persister::on(Box::new(SlowDisk { content: disk.clone() }), content);
-
+        let persister = SlowDisk::wrap(&disk);
         let network = Network::new();
         let peers = ["0", "1", "2"].map(|name| network.make_end(name).unwrap()).to_vec();
-        let mut tuning = Tuning::paper();
-        // The test sends no heartbeats.
-        tuning.timing.election_min = 60_000;
-        tuning.timing.election_max = 61_000;
-        let options = Options { peers, me: 0, persister, tuning };
+        let options = Options { peers, me: 0, persister, tuning: without_elections() };
         let (raft, _applied) = Raft::start(options).unwrap_or_else(|error| panic!("{error}"));
 
         network.add_server("follower", Server::new().add(raft.service()));
@@ -78,14 +94,16 @@ impl Follower {
         Follower { raft, _applied, disk, end, _network: network }
     }
 
-    /// Sends and commits the entries after `prev` up to `last`. Does not wait for the disk.
-    fn append(&self, prev: u64, last: u64) {
-        let term = if prev == 0 { Term::ZERO } else { TERM };
+    /// Sends and commits the entries with these indexes. Does not wait for the disk.
+    fn append(&self, indexes: RangeInclusive<u64>) {
+        let prev = indexes.start() - 1;
+        let last = *indexes.end();
+        let prev_term = if prev == 0 { Term::ZERO } else { TERM };
         let args = AppendEntriesArgs {
             term: TERM,
-            leader: id(1),
-            prev: LogPosition { index: Index::new(prev), term },
-            entries: (prev..last).map(|_| Entry { term: TERM, command: "x".into() }).collect(),
+            leader: id(LEADER),
+            prev: LogPosition { index: Index::new(prev), term: prev_term },
+            entries: indexes.map(|_| Entry { term: TERM, command: "x".into() }).collect(),
             leader_commit: Index::new(last),
             refill: None,
         };
@@ -99,7 +117,7 @@ impl Follower {
         let data = state_at(index);
         let checksum = crc32fast::hash(&data);
         let snapshot = Snapshot::new(last, Arc::new(data), checksum);
-        let args = InstallSnapshotArgs { term: TERM, leader: id(1), snapshot };
+        let args = InstallSnapshotArgs { term: TERM, leader: id(LEADER), snapshot };
         self.end.call_then::<InstallSnapshot>(&args, drop);
         sleep(HANDLING_TIME);
     }
@@ -127,11 +145,12 @@ impl Follower {
     }
 }
 
+/// A newer snapshot arrives from the leader while the follower is still writing its own.
 #[test]
 fn a_slow_own_snapshot_does_not_replace_the_leaders() {
     lab_test!(without_pauses(), || {
         let follower = Follower::new();
-        follower.append(0, 20);
+        follower.append(1..=20);
         follower.take_snapshot(SLOW_INDEX);
         follower.install(30);
         sleep(SLOW_WRITE);
@@ -140,12 +159,13 @@ fn a_slow_own_snapshot_does_not_replace_the_leaders() {
     });
 }
 
+/// The follower's service takes a newer snapshot while the leader's is still being written.
 #[test]
 fn a_slow_snapshot_of_the_leader_does_not_replace_an_own_one() {
     lab_test!(without_pauses(), || {
         let follower = Follower::new();
         follower.install(SLOW_INDEX);
-        follower.append(SLOW_INDEX, 20);
+        follower.append(SLOW_INDEX + 1..=20);
         follower.take_snapshot(20);
         follower.assert_restarts_from(20);
     });
@@ -156,10 +176,14 @@ fn a_slow_snapshot_of_the_leader_does_not_replace_an_own_one() {
 fn the_newest_own_snapshot_stays() {
     lab_test!(without_pauses(), || {
         let follower = Follower::new();
-        follower.append(0, 20);
+        follower.append(1..=20);
+
+        // Two newer snapshots arrive in the wrong order during the slow write.
         for index in [SLOW_INDEX, 18, 15] {
             follower.take_snapshot(index);
         }
+
+        // Another outdated one arrives when the disk is idle again.
         sleep(SLOW_WRITE);
         follower.take_snapshot(12);
         follower.assert_restarts_from(18);
