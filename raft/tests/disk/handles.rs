@@ -12,14 +12,17 @@ use raft::consensus::{Member, MemberKind};
 use raft::timing::Timing;
 use raft::{Error, Options, Raft, ServerId, TransferError, Tuning};
 
-use crate::support::{await_commit, commit, simulate, start_alone, start_group, wait_to_lead};
+use crate::support::{
+    ANY_SEED, await_commit, commit, simulate, start_alone, start_group, wait_to_lead,
+};
 
 /// Three disks that are slow enough for a test to act while a request is in progress.
 const WRITE_TIMES_MS: [u64; 3] = [10; 3];
 
+/// A second callback does not replace the first. Both are called, in the order of registration.
 #[test]
 fn every_callback_hears_of_a_new_term() {
-    simulate(1, || {
+    simulate(ANY_SEED, || {
         let (raft, _applied) = start_alone(&Persister::new()).unwrap();
         let (sender, calls) = channel::unbounded();
         for name in ["first", "second"] {
@@ -36,7 +39,7 @@ fn every_callback_hears_of_a_new_term() {
 
 #[test]
 fn a_server_stops_when_its_last_handle_or_service_is_dropped() {
-    simulate(1, || {
+    simulate(ANY_SEED, || {
         let node = Node::new("server");
         let (raft, applied) = node.enter(|| start_alone(&Persister::new())).unwrap();
         let clone = raft.clone();
@@ -50,13 +53,14 @@ fn a_server_stops_when_its_last_handle_or_service_is_dropped() {
         }
 
         drop(service);
-        sleep(Duration::from_millis(1));
+        sleep(Duration::from_millis(1)); // lets the server's tasks exit
         assert!(unowned.state().is_stopped());
         assert_eq!(node.live_tasks(), 0);
         assert!(applied.recv().is_err(), "the apply channel is disconnected");
     });
 }
 
+/// This test runs outside a simulation, so its timeout is real time and allows for a busy machine.
 #[test]
 fn a_server_on_threads_stops_when_it_is_dropped() {
     let (raft, applied) = start_alone(&Persister::new()).unwrap();
@@ -65,14 +69,15 @@ fn a_server_on_threads_stops_when_it_is_dropped() {
     assert_eq!(ended, Err(channel::RecvTimeoutError::Disconnected));
 }
 
+/// A handle can outlive its simulation. Dropping it must not affect whichever simulation runs then.
 #[test]
 fn a_handle_from_an_earlier_simulation_starts_no_task_in_a_later_one() {
-    let raft = simulate(1, || {
+    let raft = simulate(ANY_SEED, || {
         let (raft, _applied) = start_alone(&Persister::new()).unwrap();
         raft
     });
 
-    let new_tasks = simulate(1, move || {
+    let new_tasks = simulate(ANY_SEED, move || {
         let before = Node::current().live_tasks();
         drop(raft);
         Node::current().live_tasks() - before
@@ -91,9 +96,10 @@ fn invalid_timeouts_are_not_blamed_on_the_disk() {
     assert!(matches!(started, Err(Error::Timing(_))), "{started:?}");
 }
 
+/// A second request for a leadership transfer joins the one in progress.
 #[test]
 fn all_callers_of_a_transfer_learn_its_result() {
-    simulate(1, || {
+    simulate(ANY_SEED, || {
         let network = labrpc::Network::new();
         let group = start_group(&network, &WRITE_TIMES_MS);
         let leader = await_commit(&group);
@@ -104,16 +110,17 @@ fn all_callers_of_a_transfer_learn_its_result() {
     });
 }
 
+/// The caller must learn that the server has shut down, because retrying would be pointless.
 #[test]
 fn a_transfer_that_a_kill_interrupts_has_not_timed_out() {
-    simulate(1, || {
+    simulate(ANY_SEED, || {
         let network = labrpc::Network::new();
         let group = start_group(&network, &WRITE_TIMES_MS);
         let leader = await_commit(&group);
 
         let raft = leader.clone();
         let caller = labrt::spawn(move || raft.transfer_leadership(None));
-        sleep(Duration::from_millis(1));
+        sleep(Duration::from_millis(1)); // the transfer has begun, and waits for the disks
         leader.kill();
         assert_eq!(caller.join().unwrap(), Err(TransferError::ShutDown));
     });
@@ -121,7 +128,7 @@ fn a_transfer_that_a_kill_interrupts_has_not_timed_out() {
 
 #[test]
 fn a_late_reply_does_not_revive_a_killed_leader() {
-    simulate(1, || {
+    simulate(ANY_SEED, || {
         let network = labrpc::Network::new();
         let group = start_group(&network, &WRITE_TIMES_MS);
         let leader = await_commit(&group);
@@ -133,10 +140,11 @@ fn a_late_reply_does_not_revive_a_killed_leader() {
     });
 }
 
-/// Such a server would pass a membership entry to its service as a command.
+/// A server without support for membership changes would pass a membership entry to its service as
+/// a command. So a change is refused as long as the group has such a server.
 #[test]
 fn the_members_do_not_change_while_one_takes_them_for_fixed() {
-    simulate(1, || {
+    simulate(ANY_SEED, || {
         let group = labrpc::Group::new(2);
         let options = |me: usize| {
             let host = &group.hosts()[me];
@@ -148,14 +156,18 @@ fn the_members_do_not_change_while_one_takes_them_for_fixed() {
         group.hosts()[1].serve([fixed.service()]);
 
         // Server 0 supports them.
-        let ids = [0, 1].map(ServerId::new);
-        let ends = options(0).peers;
-        let first = ids.map(|id| Member { id, kind: MemberKind::Voter, address: String::new() });
-        let connect = Arc::new(move |_: &[Member]| ends.clone());
-        let directory = raft::Directory { first: first.into(), connect };
+        let directory = directory_of_voters(options(0).peers);
         let (raft, _applied) = Raft::start_changing(options(0), directory, |_| Ok(())).unwrap();
 
-        let changed = raft.change_members(&raft::Change::Remove(ids[1]), Duration::from_secs(1));
-        assert_eq!(changed, Err(raft::ChangeError::OlderBuild(ids[1])));
+        let fixed_id = ServerId::new(1);
+        let changed = raft.change_members(&raft::Change::Remove(fixed_id), Duration::from_secs(1));
+        assert_eq!(changed, Err(raft::ChangeError::OlderBuild(fixed_id)));
     });
+}
+
+/// Describes a group that begins with a voter behind each of these ends.
+fn directory_of_voters(ends: Vec<labrpc::ClientEnd>) -> raft::Directory {
+    let voter = |id| Member { id, kind: MemberKind::Voter, address: String::new() };
+    let first = (0..ends.len() as u32).map(ServerId::new).map(voter).collect();
+    raft::Directory { first, connect: Arc::new(move |_: &[Member]| ends.clone()) }
 }

@@ -11,12 +11,14 @@ use raft::consensus::{Member, MemberKind};
 use raft::offline::{begin_era, begin_group_with, is_settled, replace_members};
 use raft::{Error, Options, Raft, ServerId, Tuning};
 
-use crate::support::{commit, simulate, start_alone, used_disk};
+use crate::support::{
+    ANY_SEED, T1, USED_RECORDS, commit, position, simulate, start_alone, used_disk,
+};
 
 #[test]
 fn a_log_is_settled_once_it_has_an_entry_of_the_new_era() {
     let disk = used_disk();
-    simulate(1, move || {
+    simulate(ANY_SEED, move || {
         assert!(is_settled(&disk).unwrap());
 
         begin_era(&disk).unwrap();
@@ -30,7 +32,7 @@ fn a_log_is_settled_once_it_has_an_entry_of_the_new_era() {
 
 #[test]
 fn a_new_group_begins_with_the_given_state_and_members() {
-    simulate(1, || {
+    simulate(ANY_SEED, || {
         let disk = Persister::new();
         begin_group_with(&disk, b"state".to_vec()).unwrap();
         let members =
@@ -40,7 +42,7 @@ fn a_new_group_begins_with_the_given_state_and_members() {
         // The state has become a snapshot up to index 1, and the members the first entry after it.
         let (raft, _applied) = start_alone(&disk).unwrap();
         raft.inspect(|node| {
-            assert_eq!((node.base().index.get(), node.base().term.get()), (1, 1));
+            assert_eq!(node.base(), position(1, T1));
             let (_, entry) = node.entries().next().expect("the log has the members");
             assert_eq!(Member::decode(&entry.command), Some(members.to_vec()));
         });
@@ -48,6 +50,7 @@ fn a_new_group_begins_with_the_given_state_and_members() {
     });
 }
 
+/// `start_if` shows the service the commands in the log, and passes its error on to the caller.
 #[test]
 fn a_service_can_refuse_the_saved_commands() {
     let peers = vec![labrpc::Network::new().make_end("self").unwrap()];
@@ -56,5 +59,5 @@ fn a_service_can_refuse_the_saved_commands() {
 
     // The service's check fails with the number of commands that it was shown.
     let started = Raft::start_if(options, |commands| Err(commands.count().to_string()));
-    assert!(matches!(started, Err(Error::Unreadable(count)) if count == "10"));
+    assert!(matches!(started, Err(Error::Unreadable(count)) if count == USED_RECORDS.to_string()));
 }

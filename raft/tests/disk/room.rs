@@ -11,16 +11,22 @@ use raft::{Index, Options, Raft, ServerId, Tuning};
 
 use crate::support::{RunningServer, connect_to_peers, simulate};
 
+const SEED: u64 = 4;
+const SERVERS: usize = 3;
+
 /// The server whose disk is never full, and which the test makes the leader.
 const LEADER: usize = 2;
+
+/// The largest write that a full disk still accepts.
+const SMALL_WRITE_BYTES: usize = 1000;
+
+/// Ample time for all servers to commit an entry that fits on their disks.
+const COMMIT_TIME: Duration = Duration::from_secs(1);
 
 /// A disk that has room only for small entries while it is full. A larger write waits.
 struct FillableDisk {
     is_full: Arc<AtomicBool>,
 }
-
-/// The largest write that a full disk still accepts.
-const SMALL_WRITE_BYTES: usize = 1000;
 
 impl Medium for FillableDisk {
     fn write(&self, write: &Write) -> Result<(), WriteError> {
@@ -45,37 +51,42 @@ fn start_group(network: &Network, is_full: &Arc<AtomicBool>) -> Vec<RunningServe
     let start = |me: usize| {
         let is_full = if me == LEADER { Arc::default() } else { Arc::clone(is_full) };
         let persister = Persister::on(Box::new(FillableDisk { is_full }), Content::default());
-        let peers = connect_to_peers(network, me, 3);
+        let peers = connect_to_peers(network, me, SERVERS);
         let options = Options { peers, me, persister, tuning: Tuning::default() };
         let (raft, applied) = Raft::start(options).unwrap();
         network.add_server(me.to_string(), Server::new().add(raft.service()));
         RunningServer { raft, _applied: applied }
     };
-    (0..3).map(start).collect()
+    (0..SERVERS).map(start).collect()
+}
+
+/// Waits until [`LEADER`] leads, and returns it. Any other server that is elected hands over to it.
+fn make_leader(group: &[RunningServer]) -> &Raft {
+    let leader = &group[LEADER].raft;
+    while !leader.state().is_leader() {
+        sleep(Duration::from_millis(50));
+        for server in &group[..LEADER] {
+            // A server that does not lead refuses, which is harmless.
+            let _ = server.raft.transfer_leadership(Some(ServerId::new(LEADER as u32)));
+        }
+    }
+    leader
 }
 
 /// A large entry waits until the followers have room for it. Votes, heartbeats and reads do not.
 #[test]
 fn full_followers_vote_and_confirm_reads() {
-    simulate(4, || {
+    simulate(SEED, || {
         let network = Network::new();
         let is_full = Arc::default();
         let group = start_group(&network, &is_full);
-
-        // Whichever other server is elected hands its leadership over.
-        let leader = &group[LEADER].raft;
-        while !leader.state().is_leader() {
-            sleep(Duration::from_millis(50));
-            for server in &group[..LEADER] {
-                let _ = server.raft.transfer_leadership(Some(ServerId::new(LEADER as u32)));
-            }
-        }
+        let leader = make_leader(&group);
         let commit_index = |server: usize| group[server].raft.inspect(|node| node.commit());
 
         // A small entry still fits on the full disks.
         is_full.store(true, Ordering::Relaxed);
         let small = leader.propose(b"small".to_vec()).unwrap();
-        sleep(Duration::from_secs(1));
+        sleep(COMMIT_TIME);
         assert_eq!(commit_index(0), small.index);
 
         // A large one does not. For ten seconds, reads succeed and the leader stays.
@@ -89,8 +100,8 @@ fn full_followers_vote_and_confirm_reads() {
 
         // With free space, it is committed everywhere.
         is_full.store(false, Ordering::Relaxed);
-        sleep(Duration::from_secs(1));
-        let all: Vec<Index> = (0..3).map(commit_index).collect();
-        assert_eq!(all, [large.index; 3]);
+        sleep(COMMIT_TIME);
+        let all: Vec<Index> = (0..SERVERS).map(commit_index).collect();
+        assert_eq!(all, [large.index; SERVERS]);
     });
 }

@@ -9,10 +9,14 @@ use std::time::Duration;
 use labrpc::Network;
 use labrt::sim::{self, Config};
 use labrt::sleep;
-use raft::{Command, Index};
+use raft::{Command, Index, Raft, Term};
 
-use crate::support::{await_commit, simulate, start_group};
+use crate::support::{ANY_SEED, RunningServer, await_commit, simulate, start_group};
 
+// --- Keeping a leader ----------------------------------------------------------------------------
+
+/// Election timeouts are 300 to 600 ms. In each of these groups, a majority needs at least the
+/// shortest timeout to save a vote or an entry.
 #[test]
 fn slow_disks_elect_a_leader_and_keep_it_under_load() {
     let groups: [&[u64]; 7] = [
@@ -50,24 +54,35 @@ fn check_successor_stays(write_times: &[u64]) {
 /// answer nothing until then. Check-quorum must not take that for a partition.
 #[test]
 fn a_new_leader_waits_for_its_followers_first_saves() {
-    simulate(1, || {
+    simulate(ANY_SEED, || {
         let network = Network::new();
         let group = start_group(&network, &[1, 900, 900]);
-
-        // Give the first leader an entry as soon as it is elected.
-        let mut first = None;
-        for _ in 0..1000 {
-            sleep(Duration::from_millis(10));
-            first = group.iter().find_map(|server| server.raft.propose("x").ok());
-            if first.is_some() {
-                break;
-            }
-        }
-
-        let term = first.expect("a leader is elected").term;
+        let term = propose_to_first_leader(&group);
         assert_eq!(await_commit(&group).state().term, term, "the first leader was deposed");
     });
 }
+
+/// Gives the first leader an entry as soon as it is elected, and returns its term.
+fn propose_to_first_leader(group: &[RunningServer]) -> Term {
+    const TIMEOUT_MS: u64 = 10_000;
+    const POLL_MS: u64 = 10;
+
+    for _ in 0..TIMEOUT_MS / POLL_MS {
+        sleep(Duration::from_millis(POLL_MS));
+        if let Some(proposed) = group.iter().find_map(|server| server.raft.propose("x").ok()) {
+            return proposed.term;
+        }
+    }
+    panic!("a leader is elected");
+}
+
+// --- The time for a failover ---------------------------------------------------------------------
+
+/// The default heartbeat interval.
+const HEARTBEAT_MS: u64 = 100;
+
+/// The number of failovers to measure, which is enough to include a few split votes.
+const FAILOVERS: u64 = 300;
 
 /// A group whose failover is measured.
 #[derive(Clone)]
@@ -91,7 +106,8 @@ fn measure_failover(seed: u64, setup: Setup) -> Duration {
         await_commit(&group);
 
         // Let the queued writes finish, and crash at a varying point of the heartbeat interval.
-        sleep(Duration::from_millis(3 * write_ms.end() + 200 + seed % 100));
+        let drain_ms = 3 * write_ms.end() + 2 * HEARTBEAT_MS;
+        sleep(Duration::from_millis(drain_ms + seed % HEARTBEAT_MS));
         await_commit(&group).kill();
 
         let started_at = labrt::now();
@@ -100,11 +116,11 @@ fn measure_failover(seed: u64, setup: Setup) -> Duration {
     })
 }
 
-/// Checks that no failover takes longer than `limit`, in enough runs to include split votes.
+/// Checks that no failover takes longer than `limit`.
 fn check_longest_failover(setup: &Setup, limit: Duration) {
-    let failovers = (0..300).map(|seed| (measure_failover(seed, setup.clone()), seed));
+    let failovers = (0..FAILOVERS).map(|seed| (measure_failover(seed, setup.clone()), seed));
     let (longest, seed) = failovers.max().unwrap();
-    println!("the longest of 300 failovers takes {longest:.2?}");
+    println!("the longest of {FAILOVERS} failovers takes {longest:.2?}");
     assert!(longest <= limit, "seed {seed} takes {longest:?}");
 }
 
@@ -118,7 +134,7 @@ fn a_split_vote_after_a_crash_is_repeated_promptly() {
 }
 
 /// With unequal disks, the loser of a split vote times out while the winner's votes are still being
-/// saved.
+/// saved. If it then started a new term, the slow election would have to be repeated.
 #[test]
 fn the_loser_of_a_split_vote_does_not_depose_the_winner() {
     let latency = Duration::from_millis(3)..=Duration::from_millis(10);
@@ -126,54 +142,88 @@ fn the_loser_of_a_split_vote_does_not_depose_the_winner() {
     check_longest_failover(&setup, Duration::from_secs(6));
 }
 
-/// With a sync for each command, 200 of them would take 4 s.
+// --- The cost of replication ---------------------------------------------------------------------
+
+/// Commands that arrive during a write are saved together in the next one (group commit). That must
+/// be at least ten times as fast as a write for each command.
 #[test]
 fn large_commands_share_a_sync() {
-    let time = simulate(1, || {
-        let network = Network::new();
-        let group = start_group(&network, &[20; 3]);
-        let leader = await_commit(&group);
-        let started_at = labrt::now();
+    const WRITE_MS: u64 = 20;
+    const BURSTS: u64 = 4;
+    const COMMANDS: u64 = 200;
 
-        // Four bursts of 50 commands, each of which waits for the previous burst to commit.
+    let time = simulate(ANY_SEED, || {
+        let network = Network::new();
+        let group = start_group(&network, &[WRITE_MS; 3]);
+        let leader = await_commit(&group);
+
+        let started_at = labrt::now();
         let command = Command::from(vec![0; 64 << 10]);
-        for _ in 0..4 {
-            let mut last = Index::ZERO;
-            for _ in 0..50 {
-                last = leader.propose(command.clone()).unwrap().index;
-            }
-            while leader.inspect(|node| node.commit()) < last {
-                sleep(Duration::from_millis(1));
-            }
+        for _ in 0..BURSTS {
+            commit_burst(leader, &command, COMMANDS / BURSTS);
         }
         started_at.elapsed()
     });
-    println!("{:.0} commands of 64 KiB a second", 200.0 / time.as_secs_f64());
-    assert!(time < Duration::from_millis(400), "{time:?}");
+
+    println!("{:.0} commands of 64 KiB a second", COMMANDS as f64 / time.as_secs_f64());
+    let time_without_sharing = Duration::from_millis(COMMANDS * WRITE_MS);
+    assert!(time < time_without_sharing / 10, "{time:?}");
+}
+
+/// Proposes `count` copies of a command without a pause, and waits until all are committed.
+fn commit_burst(leader: &Raft, command: &Command, count: u64) {
+    let mut last = Index::ZERO;
+    for _ in 0..count {
+        last = leader.propose(command.clone()).unwrap().index;
+    }
+    while leader.inspect(|node| node.commit()) < last {
+        sleep(Duration::from_millis(1));
+    }
 }
 
 /// A late reply does not mean that a request was lost, whether commands come faster or slower than
 /// the disks can write them.
 #[test]
 fn entries_are_not_resent_while_a_follower_saves_them() {
+    /// One copy is necessary, and the rest allows for heartbeats and message headers.
+    const MAX_COPIES: f64 = 1.2;
+
+    let loads = [
+        Load { write_ms: 250, pause_ms: 300 },
+        Load { write_ms: 660, pause_ms: 20 },
+        Load { write_ms: 1000, pause_ms: 20 },
+        Load { write_ms: 1000, pause_ms: 1050 },
+    ];
+    for load in loads {
+        let write_ms = load.write_ms;
+        let copies = simulate(ANY_SEED, move || measure_copies(load));
+        assert!(copies < MAX_COPIES, "writes of {write_ms} ms: {copies:.2} copies of each command");
+    }
+}
+
+/// How long each write takes, and how long the client pauses after each command.
+struct Load {
+    write_ms: u64,
+    pause_ms: u64,
+}
+
+/// How often a command is sent to each follower on average, judging by the bytes on the network.
+fn measure_copies(Load { write_ms, pause_ms }: Load) -> f64 {
     const COMMANDS: usize = 80;
     const COMMAND_BYTES: usize = 20_000;
     const FOLLOWERS: usize = 2;
 
-    for (write_ms, pause_ms) in [(250, 300), (660, 20), (1000, 20), (1000, 1050)] {
-        let copies = simulate(1, move || {
-            let network = Network::new();
-            let group = start_group(&network, &[write_ms; 3]);
-            let leader = await_commit(&group);
-            let bytes_before = network.total_bytes();
-            for _ in 0..COMMANDS {
-                leader.propose(vec![0; COMMAND_BYTES]).unwrap();
-                sleep(Duration::from_millis(pause_ms));
-            }
-            sleep(Duration::from_secs(5));
-            (network.total_bytes() - bytes_before) as f64
-                / (FOLLOWERS * COMMANDS * COMMAND_BYTES) as f64
-        });
-        assert!(copies < 1.2, "writes of {write_ms} ms: {copies:.2} copies of each command");
+    let network = Network::new();
+    let group = start_group(&network, &[write_ms; 3]);
+    let leader = await_commit(&group);
+
+    let bytes_before = network.total_bytes();
+    for _ in 0..COMMANDS {
+        leader.propose(vec![0; COMMAND_BYTES]).unwrap();
+        sleep(Duration::from_millis(pause_ms));
     }
+    sleep(Duration::from_secs(5)); // the last writes finish
+
+    let bytes_sent = network.total_bytes() - bytes_before;
+    bytes_sent as f64 / (FOLLOWERS * COMMANDS * COMMAND_BYTES) as f64
 }

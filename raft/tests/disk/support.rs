@@ -14,15 +14,39 @@ use raft::messages::{AppendEntriesArgs, AppendOutcome, InstallSnapshotArgs};
 use raft::types::{Entry, LogPosition, Snapshot};
 use raft::{ApplyMsg, Command, Error, Index, Options, Raft, ServerId, Term, Tuning};
 
+/// The seed of the tests that do not depend on a particular schedule.
+pub const ANY_SEED: u64 = 1;
+
+// Short names for terms, so that they cannot be mistaken for indexes.
+pub const T1: Term = Term::new(1);
+pub const T2: Term = Term::new(2);
+pub const T3: Term = Term::new(3);
+pub const T4: Term = Term::new(4);
+
 /// Runs `test` in a simulation with this seed, and returns its result. Panics if the run fails.
 pub fn simulate<T: Send + 'static>(seed: u64, test: impl FnOnce() -> T + Send + 'static) -> T {
     let run = sim::run(Config::new(seed), test);
     run.result.unwrap_or_else(|failure| panic!("seed {seed}: {failure}"))
 }
 
-/// The entry with this index and term. `position(0, 0)` is the start of a log.
-pub fn position(index: u64, term: u64) -> LogPosition {
-    LogPosition { index: Index::new(index), term: Term::new(term) }
+/// The position of the entry with this index and term.
+pub fn position(index: u64, term: Term) -> LogPosition {
+    LogPosition { index: Index::new(index), term }
+}
+
+/// A request from server 1 as the leader of `term`, which commits nothing. It has an entry for each
+/// of `entry_terms`, to be appended after `prev`.
+pub fn append_args(term: Term, prev: LogPosition, entry_terms: &[Term]) -> AppendEntriesArgs {
+    let entries =
+        entry_terms.iter().map(|&term| Entry { term, command: Command::from("x") }).collect();
+    AppendEntriesArgs {
+        term,
+        leader: ServerId::new(1),
+        prev,
+        entries,
+        leader_commit: Index::ZERO,
+        refill: None,
+    }
 }
 
 /// Makes a client end with this `name`, whose calls reach `server`.
@@ -61,17 +85,30 @@ pub fn commit(raft: &Raft, applied: &Receiver<ApplyMsg>, entries: u64) -> u64 {
     for number in 0..entries {
         last = raft.propose(format!("command {number}").into_bytes()).unwrap().index.get();
     }
-    while last > 0 && applied.recv().unwrap().index().get() < last {}
+
+    let mut last_applied = 0;
+    while last_applied < last {
+        last_applied = applied.recv().unwrap().index().get();
+    }
     last
 }
 
-/// A disk with a log of 20 entries and a snapshot of the first 10.
+/// The index at which the snapshot on [`used_disk`] ends.
+pub const USED_SNAPSHOT_INDEX: u64 = 10;
+
+/// The index at which its log ends.
+pub const USED_LAST_INDEX: u64 = 20;
+
+/// The number of its log records: one for each entry after the snapshot.
+pub const USED_RECORDS: usize = (USED_LAST_INDEX - USED_SNAPSHOT_INDEX) as usize;
+
+/// The disk of a group of one that has committed entries, taken the snapshot `b"ten"`, and stopped.
 pub fn used_disk() -> Persister {
-    simulate(1, || {
+    simulate(ANY_SEED, || {
         let persister = Persister::new();
         let (raft, applied) = start_alone(&persister).unwrap();
-        commit(&raft, &applied, 20);
-        raft.snapshot(Index::new(10), b"ten".to_vec());
+        commit(&raft, &applied, USED_LAST_INDEX);
+        raft.snapshot(Index::new(USED_SNAPSHOT_INDEX), b"ten".to_vec());
         raft.kill();
         persister
     })
@@ -83,6 +120,7 @@ pub struct Follower {
     pub applied: Receiver<ApplyMsg>,
     /// The end through which the test sends the leader's requests.
     pub end: ClientEnd,
+    /// Keeps the network running.
     _network: Network,
 }
 
@@ -100,25 +138,17 @@ impl Follower {
     }
 
     /// As the leader of `term`, sends entries of these `terms` after `prev`. They must be accepted.
-    pub fn append(&self, term: u64, prev: LogPosition, terms: &[u64]) {
-        let entry = |&term: &u64| Entry { term: Term::new(term), command: Command::from("x") };
-        let args = AppendEntriesArgs {
-            term: Term::new(term),
-            leader: ServerId::new(1),
-            prev,
-            entries: terms.iter().map(entry).collect(),
-            leader_commit: Index::ZERO,
-            refill: None,
-        };
+    pub fn append(&self, term: Term, prev: LogPosition, terms: &[Term]) {
+        let args = append_args(term, prev, terms);
         let reply = self.end.call::<raft::AppendEntries>(&args).unwrap();
         assert_eq!(reply.outcome, AppendOutcome::Matched, "{args:?}");
     }
 
     /// As the leader of term 1, sends a snapshot up to index 5. Returns the term of the reply.
     pub fn install(&self, data: &[u8], checksum: u32) -> Term {
-        let last = position(5, 1);
+        let last = position(5, T1);
         let snapshot = Snapshot::new(last, data.to_vec().into(), checksum);
-        let args = InstallSnapshotArgs { term: Term::new(1), leader: ServerId::new(1), snapshot };
+        let args = InstallSnapshotArgs { term: T1, leader: ServerId::new(1), snapshot };
         self.end.call::<raft::InstallSnapshot>(&args).unwrap().term
     }
 }

@@ -1,0 +1,197 @@
+//! Crashes and I/O errors in the middle of a write. The server must be able to start again, and
+//! must not have lost a committed entry.
+//!
+//! Each log entry is a record on the disk, and an interrupted write may leave the last record
+//! *torn*, that is, incomplete. The server here is a group of one. After a restart, a test calls
+//! `commit` for one more entry, whose index shows where the restored log ended.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use labrt::sim::{self, Config};
+use labrt::{Node, Persister, TornWrite, WriteError, channel};
+use raft::{ApplyMsg, Error, Index, Raft};
+
+use crate::support::{
+    USED_LAST_INDEX, USED_RECORDS, commit, simulate, start_alone, used_disk, wait_to_lead,
+};
+use crate::tampering::with_records;
+
+/// The most commands that a server commits while the test waits for its planned fault.
+const MAX_COMMANDS: usize = 20;
+
+/// A power cut may end the last record at any byte. Its entry was never acknowledged, so it is
+/// dropped. The records before it stay, and the next record takes its place.
+#[test]
+fn a_torn_last_record_is_dropped() {
+    const SEED: u64 = 2;
+
+    // Add a record, because the header promises that those of `used_disk` are complete.
+    let disk = used_disk();
+    let disk = simulate(SEED, move || {
+        let (raft, applied) = start_alone(&disk).unwrap();
+        commit(&raft, &applied, 1);
+        disk
+    });
+    let records = disk.records();
+    let new_record = &records[USED_RECORDS];
+
+    for length in 0..new_record.len() {
+        let mut torn_records = records.clone();
+        torn_records[USED_RECORDS] = Arc::from(&new_record[..length]);
+        let torn_disk = with_records(&disk, torn_records);
+        simulate(SEED, move || {
+            let (raft, applied) = start_alone(&torn_disk).unwrap();
+            let case = format!("{length} bytes of the last record");
+            assert_eq!(commit(&raft, &applied, 1), USED_LAST_INDEX + 1, "{case}");
+            assert_eq!(torn_disk.record_count(), USED_RECORDS + 1, "{case}");
+        });
+    }
+}
+
+#[test]
+fn a_crash_in_any_write_loses_nothing_committed() {
+    let mut torn = 0;
+    for seed in 0..400 {
+        // Cycle through the writes from the second on. Because 37 and 1000 are coprime, each seed
+        // lets a different share of its write reach the disk.
+        let nth_write = 2 + seed % 25;
+        let thousandths = (seed * 37 % 1000) as u16;
+        if simulate(seed, move || check_crash_in_write(nth_write, TornWrite::Part(thousandths))) {
+            torn += 1;
+        }
+    }
+    assert!(torn > 50, "only {torn} crashes left an unfinished record");
+}
+
+/// Crashes a server in its `nth` write and restarts it. Returns whether the crash left a torn
+/// record.
+fn check_crash_in_write(nth: u64, surviving: TornWrite) -> bool {
+    let disk = Persister::new();
+    let node = Node::new("server");
+    let service_disk = disk.clone();
+    let (commit_sender, committed) = channel::unbounded();
+    disk.crash_in_write(nth, surviving);
+    node.spawn_detached("service", move || run_service(&service_disk, &commit_sender));
+
+    // The channel closes when the service crashes or finishes.
+    let last_committed = committed.iter().last().unwrap_or(0);
+    let has_crashed = node.is_crashed();
+
+    let remains = disk.copy();
+    let records_before = remains.record_count();
+    let (raft, applied) = start_alone(&remains).unwrap();
+    let has_dropped_record = remains.record_count() < records_before;
+
+    let next = commit(&raft, &applied, 1);
+    assert!(
+        next > last_committed,
+        "{last_committed} was committed, and the log ends before {next}"
+    );
+    assert!(next <= last_committed + 2, "at most the entry of the crash was not known of");
+    has_crashed && has_dropped_record
+}
+
+/// Commits commands of growing size, with a snapshot halfway, and reports each committed index.
+fn run_service(disk: &Persister, committed: &channel::Sender<u64>) {
+    let (raft, applied) = start_alone(disk).unwrap();
+    wait_to_lead(&raft);
+    for number in 0..MAX_COMMANDS {
+        let index = raft.propose("command".repeat(number).as_str()).unwrap().index;
+        while applied.recv().unwrap().index() < index {}
+        committed.send(index.get()).unwrap();
+        if number == MAX_COMMANDS / 2 {
+            raft.snapshot(index, b"ten".to_vec());
+        }
+    }
+}
+
+/// A server whose disk fails stops immediately. It no longer leads, rejects all proposals, and
+/// commits nothing that depends on the failed write. It can start again from the content of the
+/// disk.
+#[test]
+fn a_failed_write_stops_the_server() {
+    for nth in 1..12 {
+        let run = sim::run(Config::new(nth), move || check_failed_write(nth));
+        run.result.unwrap_or_else(|failure| panic!("write {nth}: {failure}"));
+    }
+}
+
+/// Lets a leader's `nth` write fail halfway.
+fn check_failed_write(nth: u64) {
+    const HALF: TornWrite = TornWrite::Part(500);
+
+    let disk = Persister::new();
+    let (raft, applied) = start_alone(&disk).unwrap();
+    wait_to_lead(&raft);
+    disk.fail_write(nth, WriteError::Io, HALF);
+    let last_committed = commit_until_stopped(&raft, &applied);
+
+    assert_eq!(disk.failure(), Some(WriteError::Io));
+    assert!(!raft.state().is_leader(), "a server that cannot write leads no more");
+    assert!(raft.propose("more".as_bytes()).is_err());
+    assert!(applied.recv().is_err(), "nothing is applied any more");
+    assert!(matches!(start_alone(&disk), Ok(_) | Err(Error::Disk(WriteError::Io))));
+
+    // A copy of the disk has the same content, without the fault.
+    let (raft, applied) = start_alone(&disk.copy()).unwrap();
+    let next = commit(&raft, &applied, 1);
+    assert!(
+        next > last_committed,
+        "{last_committed} was committed, and the log ends before {next}"
+    );
+}
+
+/// Commits one command after the other until the server stops. Returns the last committed index.
+fn commit_until_stopped(raft: &Raft, applied: &channel::Receiver<ApplyMsg>) -> u64 {
+    let mut last_committed = 0;
+    for _ in 0..MAX_COMMANDS {
+        let Ok(proposed) = raft.propose("command".as_bytes()) else { break };
+        // The failed write may belong to this command, which is then never committed.
+        let Ok(message) = applied.recv() else { break };
+        assert_eq!(message.index(), proposed.index);
+        last_committed = message.index().get();
+    }
+    last_committed
+}
+
+/// A snapshot is written before the log is trimmed, so a crash between the two writes leaves them
+/// overlapping. The next start must find every entry and trim the overlap.
+#[test]
+fn a_crash_between_snapshot_and_trimmed_log_loses_nothing() {
+    let overlaps = (0..300).filter(|&seed| simulate(seed, check_crash_after_snapshot)).count();
+    assert!(overlaps > 0, "no seed crashed between the two writes");
+}
+
+/// Crashes a server as soon as its snapshot is on the disk, and restarts it. Returns whether the
+/// log was still untrimmed, which depends on the schedule.
+fn check_crash_after_snapshot() -> bool {
+    const ENTRIES: u64 = 20;
+    const IN_SNAPSHOT: u64 = 10;
+
+    let disk = Persister::new();
+    let node = Node::new("server");
+    let service_disk = disk.clone();
+    let (announce_snapshot, snapshot_begins) = channel::unbounded();
+    node.spawn_detached("service", move || {
+        let (raft, applied) = start_alone(&service_disk).unwrap();
+        commit(&raft, &applied, ENTRIES);
+        announce_snapshot.send(()).unwrap();
+        raft.snapshot(Index::new(IN_SNAPSHOT), b"ten".to_vec());
+        labrt::sleep(Duration::from_secs(60)); // keeps the server alive until the crash
+    });
+
+    snapshot_begins.recv().unwrap();
+    while disk.stored_snapshot().is_none() {
+        labrt::yield_now();
+    }
+    node.crash().unwrap();
+    let has_overlap = disk.record_count() as u64 == ENTRIES;
+
+    let (raft, applied) = start_alone(&disk).unwrap();
+    let last = commit(&raft, &applied, 1);
+    assert_eq!(last, ENTRIES + 1, "entries were lost");
+    assert_eq!(disk.read_snapshot(), b"ten");
+    assert_eq!(disk.record_count() as u64, last - IN_SNAPSHOT, "the overlap was not trimmed");
+    has_overlap
+}
