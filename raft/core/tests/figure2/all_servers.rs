@@ -1,5 +1,8 @@
 //! Figure 2, State, and "Rules for Servers: All Servers".
 //!
+//! A step's `save` tells the driver what to write. Its `header` stands for term and vote. Its `log`
+//! says how many records to `keep`, how many of those to drop from the front, and what to `append`.
+//!
 //! Each test plays the peers of S0, the server under test, in this notation:
 //! - `T2` is term 2, and `[1, 1, 2]` is a log, written as the terms of its entries.
 //! - `at(3, T2)` is the log position with index 3 and term 2.
@@ -24,6 +27,7 @@ use crate::notation::{
 #[test]
 fn a_new_server_starts_from_nothing() {
     let server = TestServer::start(Config::paper(S0, 3), Saved::default());
+
     let view = server.node.view();
     assert_eq!(view.role, RoleKind::Follower);
     assert_eq!(view.term, T0);
@@ -136,11 +140,14 @@ fn a_request_of_an_earlier_term_is_refused() {
 #[test]
 fn what_an_answer_promises_is_in_the_same_effects_to_save() {
     let mut follower = TestServer::follower(&[1]);
+
+    // A granted vote promises that the term and the vote are durable.
     let effects = follower.receive(vote_request(S2, T2, at(1, T1)));
     assert!(effects.save.header);
     assert_eq!(effects.reply, Some(vote_granted(T2)));
     assert_eq!(follower.disk.voted_for(), Some(S2));
 
+    // An acknowledgement promises the same of the entries.
     let effects = follower.receive(append(T3).after(1, T1).entries(&[2, 3]));
     let write = effects.save.log.expect("entries to save");
     assert_eq!(write.keep, 1, "the existing entry stays");
@@ -181,6 +188,8 @@ fn time_never_runs_backwards() {
     follower.wait(ELECTION_TIMEOUT - 1);
     follower.receive(heartbeat(T1));
     let election_due = follower.node.wake_at();
+
+    // A heartbeat that is reported with an earlier time must not bring the election forward.
     follower.now = Time::ZERO;
     follower.receive(heartbeat(T1));
     assert_eq!(follower.node.wake_at(), election_due);

@@ -64,6 +64,7 @@ pub struct ChangeAttempt {
 
 /// Starting points. Those without a `config` create S0 with the paper's rules alone.
 impl TestServer {
+    /// Starts a server at time 0, from a disk with this content.
     pub fn start(config: Config, saved: Saved) -> TestServer {
         let disk = Disk::from(saved.clone());
         let node = Node::restore(config, saved, Time::ZERO, &mut lowest_rng())
@@ -116,7 +117,7 @@ impl TestServer {
     }
 }
 
-/// Events. Each returns the effects of its step, unless it says otherwise.
+/// The driver. Every event below returns the effects of its step, unless it says otherwise.
 impl TestServer {
     /// Sends the server an event, and carries out the effects except for the messages.
     pub fn step(&mut self, event: Event) -> Effects {
@@ -141,6 +142,17 @@ impl TestServer {
         }
     }
 
+    /// Crashes the server and restarts it from its disk.
+    pub fn restart(&mut self) {
+        self.node =
+            Node::restore(*self.node.config(), self.disk.read(), self.now, &mut lowest_rng())
+                .expect("what was saved can be restored");
+        self.applied.clear();
+    }
+}
+
+/// Requests from other servers.
+impl TestServer {
     /// Delivers a request from another server.
     pub fn receive(&mut self, request: impl Into<Request>) -> Effects {
         let effects = self.step(Event::Request(request.into()));
@@ -168,7 +180,10 @@ impl TestServer {
             other => panic!("another kind of answer: {other:?}"),
         }
     }
+}
 
+/// The outcomes of this server's own calls.
+impl TestServer {
     /// Delivers a reply to a call of this server.
     pub fn receive_reply(&mut self, call: &Outgoing, reply: Reply) -> Effects {
         self.step(Event::Reply { from: call.to, sent: call.sent, reply })
@@ -195,7 +210,11 @@ impl TestServer {
     pub fn fail_call(&mut self, call: &Outgoing) -> Effects {
         self.step(Event::Failed { from: call.to, sent: call.sent })
     }
+}
 
+/// Requests from the service and the operator.
+impl TestServer {
+    /// Submits a client's command, which only a leader accepts.
     pub fn propose(&mut self, command: &str) -> Effects {
         self.step(Event::Propose(Command::from(command)))
     }
@@ -205,12 +224,16 @@ impl TestServer {
         self.step(snapshot_taken(last))
     }
 
+    /// Asks the server to append an entry with this membership.
     pub fn change_members(&mut self, membership: &Membership) -> ChangeAttempt {
         let (effects, outcome) = self.node.change_members(self.now, &membership.list);
         self.carry_out(&effects);
         ChangeAttempt { effects, outcome }
     }
+}
 
+/// The passing of time.
+impl TestServer {
     /// Lets time pass without a step, so that no timer fires.
     pub fn wait(&mut self, ticks: u64) {
         self.now = self.now + ticks;
@@ -260,14 +283,6 @@ impl TestServer {
             effects = self.receive_reply(requests.call_to(peer), vote_granted(term));
         }
         effects
-    }
-
-    /// Crashes the server and restarts it from its disk.
-    pub fn restart(&mut self) {
-        self.node =
-            Node::restore(*self.node.config(), self.disk.read(), self.now, &mut lowest_rng())
-                .expect("what was saved can be restored");
-        self.applied.clear();
     }
 }
 

@@ -1,6 +1,9 @@
 //! Section 7 and Figure 13: taking snapshots, installing them, and sending them. The *base* of a
 //! log is the position before its first entry, which is where the snapshot ends.
 //!
+//! A step's `save` tells the driver what to write. Its `header` stands for term and vote. Its `log`
+//! says how many records to `keep`, how many of those to drop from the front, and what to `append`.
+//!
 //! Each test plays the peers of S0, the server under test, in this notation:
 //! - `T2` is term 2, and `[1, 1, 2]` is a log, written as the terms of its entries.
 //! - `at(3, T2)` is the log position with index 3 and term 2.
@@ -10,7 +13,8 @@
 
 use raft_core::consensus::{Config, Effects, Outgoing};
 use raft_core::messages::AppendOutcome::{Conflict, Matched, TooShort};
-use raft_core::messages::Request;
+use raft_core::messages::{AppendOutcome, Request};
+use raft_core::types::Index;
 
 use crate::harness::{Applied, Calls, HEARTBEAT, TestServer};
 use crate::notation::{
@@ -26,12 +30,16 @@ use crate::notation::{
 fn taking_a_snapshot_drops_what_it_includes() {
     let mut follower = TestServer::follower(&[1, 1, 2, 2]).with_commit_index(3);
     let effects = follower.snapshot_up_to(2);
+
+    // In memory, the snapshot takes the place of the first two entries.
     assert_eq!(follower.node.base(), at(2, T1));
     assert_eq!(follower.log_terms(), [2, 2]);
     assert_eq!(follower.node.entry(index(2)), None);
     assert_eq!(follower.node.entry(index(3)), Some(&entry_at(3, T2)));
     assert_eq!(follower.node.term_at(index(2)), Some(T1), "kept for the consistency check");
     assert_eq!(follower.node.snapshot(), Some(&snapshot_at(2, T1)));
+
+    // On the disk, their records are dropped from the front of the log.
     assert!(effects.save.snapshot);
     assert!(effects.save.header);
     let write = effects.save.log.expect("a log to trim");
@@ -83,6 +91,7 @@ fn a_leader_goes_on_after_a_snapshot() {
     leader.receive_success(sent.call_to(S1));
     leader.receive_success(sent.call_to(S2));
     leader.snapshot_up_to(1);
+
     let sent = leader.propose("b");
     assert_eq!(sent.append_to(S1).prev, at(1, T1), "it continues after the snapshot");
     assert_eq!(leader.receive_success(sent.call_to(S1)).committed, Some(indexes(2..=2)));
@@ -111,10 +120,14 @@ fn a_snapshot_beyond_the_log_replaces_it() {
     assert_eq!(effects.committed, None);
     assert!(effects.save.snapshot);
     assert!(effects.save.header);
+
+    // The log is empty, and everything in the snapshot counts as committed and applied.
     assert_eq!(follower.node.base(), at(5, T2));
     assert_eq!(follower.node.last(), at(5, T2));
     assert_eq!(follower.node.commit(), index(5));
     assert_eq!(follower.node.applied(), index(5));
+
+    // Replication continues after the snapshot.
     assert_eq!(follower.receive_append(append(T3).after(5, T2).entries(&[3]).commit(6)), Matched);
     assert_eq!(follower.applied, [Applied::Snapshot(5), Applied::Entry(6, T3)]);
 }
@@ -231,6 +244,9 @@ fn a_snapshot_brings_its_term() {
 
 // --- Sending ------------------------------------------------------------------------------------
 
+/// The rejection from a follower that has no entries at all.
+const LOG_IS_EMPTY: AppendOutcome = TooShort { last: Index::ZERO };
+
 /// A leader of term 2 in a group of three, and its unanswered probes. It has a snapshot up to index
 /// 3, followed by the entries 4 and 5, all of term 1.
 fn leader_after_snapshot() -> (TestServer, Effects) {
@@ -273,7 +289,7 @@ fn a_follower_that_the_log_reaches_is_sent_entries() {
 #[test]
 fn entries_follow_the_snapshot() {
     let (mut leader, probes) = leader_after_snapshot();
-    let sent = leader.receive_rejection(probes.call_to(S1), TooShort { last: index(0) });
+    let sent = leader.receive_rejection(probes.call_to(S1), LOG_IS_EMPTY);
     let follow_up = leader.receive_reply(sent.call_to(S1), snapshot_reply(T2));
     assert_eq!(leader.match_index(S1), 3);
     assert_eq!(follow_up.append_to(S1).prev, at(3, T1));
@@ -285,15 +301,11 @@ fn entries_follow_the_snapshot() {
 #[test]
 fn heartbeats_go_on_while_a_snapshot_is_on_its_way() {
     let (mut leader, probes) = leader_after_snapshot();
-    leader.receive_rejection(probes.call_to(S1), TooShort { last: index(0) });
+    leader.receive_rejection(probes.call_to(S1), LOG_IS_EMPTY);
     let heartbeats = leader.tick_after(HEARTBEAT);
     assert_eq!(heartbeats.append_to(S1).prev, at(3, T1));
-    assert!(
-        leader
-            .receive_rejection(heartbeats.call_to(S1), TooShort { last: index(0) })
-            .messages
-            .is_empty()
-    );
+    let effects = leader.receive_rejection(heartbeats.call_to(S1), LOG_IS_EMPTY);
+    assert!(effects.messages.is_empty());
 
     // Nor does the leader send one when its commit index changes in the meantime.
     assert!(!leader.propose("x").has_call_to(S1));
@@ -306,7 +318,7 @@ fn heartbeats_go_on_while_a_snapshot_is_on_its_way() {
     }
 
     // As soon as the follower answers, the leader sends the snapshot again.
-    let resent = leader.receive_rejection(heartbeats.call_to(S1), TooShort { last: index(0) });
+    let resent = leader.receive_rejection(heartbeats.call_to(S1), LOG_IS_EMPTY);
     assert_eq!(resent.snapshot_to(S1).last, at(3, T1));
 }
 
@@ -314,17 +326,18 @@ fn heartbeats_go_on_while_a_snapshot_is_on_its_way() {
 /// so the pause before the next copy doubles each time.
 #[test]
 fn a_snapshot_that_takes_long_is_sent_less_and_less_often() {
-    let (mut leader, probes) = leader_after_snapshot();
-    let log_is_empty = TooShort { last: index(0) };
-    leader.receive_rejection(probes.call_to(S1), log_is_empty);
+    const THIRTY_SECONDS: u64 = 30_000; // in ticks
 
-    // For 30 seconds, no copy of the snapshot arrives, so S1 rejects every heartbeat.
+    let (mut leader, probes) = leader_after_snapshot();
+    leader.receive_rejection(probes.call_to(S1), LOG_IS_EMPTY);
+
+    // No copy of the snapshot arrives, so S1 rejects every heartbeat.
     let is_snapshot = |call: &&Outgoing| matches!(call.request, Request::Snapshot(_));
     let mut copies = 1;
-    for _ in 0..30_000 / HEARTBEAT {
+    for _ in 0..THIRTY_SECONDS / HEARTBEAT {
         let heartbeats = leader.tick_after(HEARTBEAT);
         if heartbeats.has_call_to(S1) {
-            let sent = leader.receive_rejection(heartbeats.call_to(S1), log_is_empty);
+            let sent = leader.receive_rejection(heartbeats.call_to(S1), LOG_IS_EMPTY);
             copies += sent.messages.iter().filter(is_snapshot).count();
         }
     }
@@ -335,7 +348,7 @@ fn a_snapshot_that_takes_long_is_sent_less_and_less_often() {
 #[test]
 fn a_lost_snapshot_is_repeated_by_the_newest() {
     let (mut leader, probes) = leader_after_snapshot();
-    let old_snapshot = leader.receive_rejection(probes.call_to(S1), TooShort { last: index(0) });
+    let old_snapshot = leader.receive_rejection(probes.call_to(S1), LOG_IS_EMPTY);
 
     // Meanwhile the leader commits entry 6 with S2, and takes another snapshot.
     leader.receive_success(probes.call_to(S2));

@@ -1,6 +1,9 @@
 //! Figure 2, "Rules for Servers: Leaders" (§5.3, §5.4.2), and the times at which a leader sends
 //! messages.
 //!
+//! The tests come in four groups: election and commitment, backing up after a rejection, batching,
+//! and lost messages. A leader's calls stay *in flight* until the test answers or fails them.
+//!
 //! Each test plays the peers of S0, the server under test, in this notation:
 //! - `T2` is term 2, and `[1, 1, 2]` is a log, written as the terms of its entries.
 //! - `at(3, T2)` is the log position with index 3 and term 2.
@@ -8,8 +11,10 @@
 //! - `leader_of(3, log)` is in a group of three, in the term after that of its last entry.
 //! - *Probes* are a new leader's first heartbeats. It is *synced* once all have been accepted.
 
-use raft_core::consensus::{Config, RoleKind, Saved};
+use raft_core::consensus::{Config, Outgoing, RoleKind, Saved};
+use raft_core::messages::AppendOutcome;
 use raft_core::messages::AppendOutcome::{Conflict, TooShort};
+use raft_core::types::Index;
 
 use crate::harness::{Applied, Calls, HEARTBEAT, TestServer, append_args};
 use crate::notation::{
@@ -18,7 +23,12 @@ use crate::notation::{
 };
 
 /// How many ticks an idle leader waits by default before it announces a new commit index.
-const SPREAD_COMMIT: u64 = 10;
+const ANNOUNCE_DELAY: u64 = 10;
+
+/// The rejection from a follower that has no entries at all.
+const LOG_IS_EMPTY: AppendOutcome = TooShort { last: Index::ZERO };
+
+// --- Election and commitment ---------------------------------------------------------------------
 
 /// "Upon election: send initial empty AppendEntries RPCs (heartbeat) to each server".
 #[test]
@@ -184,9 +194,13 @@ fn an_entry_of_this_term_commits_those_before_it() {
 #[test]
 fn a_leader_only_appends() {
     let (mut leader, probes) = TestServer::leader_of(3, &[1, 2, 2]);
-    leader.receive_rejection(probes.call_to(S1), TooShort { last: index(0) });
+
+    // Both followers disagree with its log.
+    leader.receive_rejection(probes.call_to(S1), LOG_IS_EMPTY);
     leader.receive_rejection(probes.call_to(S2), Conflict { term: T1, first: index(1) });
     leader.propose("x");
+
+    // Conflicting entries arrive, with its own term and with an earlier one.
     leader.receive(append(T3).entries(&[3, 3]).commit(3));
     leader.receive(append(T2).entries(&[2, 2]).commit(3));
     assert_eq!(leader.log_terms(), [1, 2, 2, 3]);
@@ -252,7 +266,7 @@ fn every_refusal_leads_back() {
 fn no_refusal_leads_below_what_matched() {
     let mut leader = TestServer::synced_leader_of(3, &[1, 1]);
     let sent = leader.propose("x");
-    let effects = leader.receive_rejection(sent.call_to(S1), TooShort { last: index(0) });
+    let effects = leader.receive_rejection(sent.call_to(S1), LOG_IS_EMPTY);
     assert!(effects.messages.is_empty());
     assert_eq!(leader.match_index(S1), 2);
     assert_eq!(leader.next_index(S1), 4);
@@ -282,7 +296,23 @@ fn long_wrong_tails_are_mended_in_a_few_rounds() {
     assert!(rounds <= 4, "{rounds} rounds: more than one per wrong term and one for the entries");
 }
 
-// --- When messages are sent ----------------------------------------------------------------------
+// --- Batching entries and commit indexes ---------------------------------------------------------
+
+/// The number of followers in a group of three.
+const FOLLOWERS: usize = 2;
+
+/// Lets the followers accept these calls. Returns the calls that the leader makes in response.
+fn acknowledge_all(leader: &mut TestServer, calls: &[Outgoing]) -> Vec<Outgoing> {
+    let mut next_calls = Vec::new();
+    for call in calls {
+        next_calls.extend(leader.receive_success(call).messages);
+    }
+    next_calls
+}
+
+fn count_entries(calls: &[Outgoing]) -> usize {
+    calls.iter().map(|call| append_args(call).entries.len()).sum()
+}
 
 /// While entries are in flight, new commands are collected. They are sent together when the answer
 /// arrives.
@@ -303,25 +333,31 @@ fn commands_gather_while_an_answer_is_awaited() {
 /// two followers, including half a second of heartbeats, take far fewer than 42 calls.
 #[test]
 fn a_dozen_commands_take_a_few_calls() {
+    const COMMANDS: u64 = 12;
+    const HEARTBEATS: u64 = 5;
+    /// The first command leaves alone, and all others follow together.
+    const BATCHES: u64 = 2;
+    const COMMIT_ANNOUNCEMENTS: u64 = 1;
+
     let mut leader = TestServer::synced_leader_of(3, &[]);
     let mut in_flight = Vec::new();
-    for command in 0..12 {
+    for command in 0..COMMANDS {
         in_flight.extend(leader.propose(&command.to_string()).messages);
     }
 
-    // Each call is answered after one tick, so two round trips commit all commands.
+    // Each call is answered after one tick, so each batch needs one tick to commit.
     let mut calls = in_flight.len();
-    for tick in 0..5 * HEARTBEAT {
-        for call in std::mem::take(&mut in_flight) {
-            in_flight.extend(leader.receive_success(&call).messages);
-        }
+    for tick in 0..HEARTBEATS * HEARTBEAT {
+        in_flight = acknowledge_all(&mut leader, &in_flight);
         in_flight.extend(leader.tick_after(1).messages);
         calls += in_flight.len();
-        assert!(tick < 2 || leader.node.commit() == index(12));
+        if tick >= BATCHES {
+            assert_eq!(leader.node.commit(), index(COMMANDS));
+        }
     }
 
-    // A follower gets two batches, the commit index, and at most five heartbeats.
-    assert!(calls <= 2 * (2 + 1 + 5), "{calls} calls");
+    let calls_per_follower = (BATCHES + COMMIT_ANNOUNCEMENTS + HEARTBEATS) as usize;
+    assert!(calls <= FOLLOWERS * calls_per_follower, "{calls} calls");
 }
 
 /// The leader stays within the limit on bytes: on a reliable network, each entry is sent to each
@@ -329,7 +365,6 @@ fn a_dozen_commands_take_a_few_calls() {
 #[test]
 fn each_entry_is_sent_once_to_each_follower() {
     const COMMANDS: usize = 50;
-    const FOLLOWERS: usize = 2;
     let mut leader = TestServer::synced_leader_of(3, &[]);
 
     let mut entries_sent = 0;
@@ -339,19 +374,83 @@ fn each_entry_is_sent_once_to_each_follower() {
 
         // Now and then, the leader's timers fire while entries are in flight.
         if round % 3 == 0 {
-            in_flight.extend(leader.tick_after(3 * SPREAD_COMMIT).messages);
+            in_flight.extend(leader.tick_after(3 * ANNOUNCE_DELAY).messages);
         }
-        for call in std::mem::take(&mut in_flight) {
-            entries_sent += append_args(&call).entries.len();
-            in_flight.extend(leader.receive_success(&call).messages);
-        }
+        entries_sent += count_entries(&in_flight);
+        in_flight = acknowledge_all(&mut leader, &in_flight);
     }
-    for call in in_flight {
-        entries_sent += append_args(&call).entries.len();
-    }
+    entries_sent += count_entries(&in_flight);
 
     assert_eq!(entries_sent, FOLLOWERS * COMMANDS);
 }
+
+/// Idle followers learn of a commit soon, not only with the next heartbeat.
+#[test]
+fn a_commit_is_spread_soon_when_nothing_else_is_said() {
+    let mut leader = TestServer::synced_leader_of(3, &[]);
+    let sent = leader.propose("a");
+    leader.receive_success(sent.call_to(S1));
+    leader.receive_success(sent.call_to(S2));
+    assert_eq!(leader.node.wake_at(), leader.now + ANNOUNCE_DELAY);
+
+    let announcements = leader.tick_after(ANNOUNCE_DELAY);
+    for peer in [S1, S2] {
+        let args = announcements.append_to(peer);
+        assert_eq!(args.leader_commit, index(1));
+        assert!(args.entries.is_empty());
+    }
+    assert_eq!(leader.node.wake_at(), leader.now + HEARTBEAT, "the commit is announced only once");
+}
+
+/// If more commands are about to be sent, these messages carry the commit index.
+#[test]
+fn a_commit_rides_with_the_next_entries() {
+    let mut leader = TestServer::synced_leader_of(3, &[]);
+    let first = leader.propose("a");
+    leader.receive_success(first.call_to(S1));
+    leader.receive_success(first.call_to(S2));
+
+    let second = leader.propose("b");
+    assert_eq!(second.append_to(S1).leader_commit, index(1));
+
+    let effects = leader.tick_after(ANNOUNCE_DELAY);
+    assert!(effects.messages.is_empty(), "no separate announcement is needed: {effects:?}");
+}
+
+/// Long logs are sent in parts, limited by number and size. A single command is sent whatever its
+/// size.
+#[test]
+fn a_message_is_bounded() {
+    // The leader has 25 empty commands, 4 of 40 bytes, and 1 of 1,000 bytes. Its follower has none.
+    let config = Config { batch_entries: 10, batch_bytes: 100, ..Config::paper(S0, 2) };
+    let sizes = [vec![0; 25], vec![40; 4], vec![1000]].concat();
+    let mut leader = TestServer::start(config, disk_with_commands(config, &sizes));
+    let probes = leader.win_election();
+
+    let mut sent = leader.receive_rejection(probes.call_to(S1), LOG_IS_EMPTY);
+    let mut batch_lengths = Vec::new();
+    while let Some(call) = sent.messages.first() {
+        batch_lengths.push(append_args(call).entries.len());
+        sent = leader.receive_success(call);
+    }
+
+    // The number of entries limits the first two batches. The third has the last five empty
+    // commands and two of 40 bytes, because a third one would exceed the size limit.
+    assert_eq!(batch_lengths, [10, 10, 5 + 2, 2, 1]);
+    assert_eq!(leader.match_index(S1), 30);
+}
+
+/// A disk whose log has commands of these sizes in bytes, as written by a group of one.
+fn disk_with_commands(config: Config, sizes: &[usize]) -> Saved {
+    let mut alone = TestServer::start(Config { servers: 1, ..config }, saved_log(&[]));
+    alone.win_election();
+    for &size in sizes {
+        alone.propose(&"x".repeat(size));
+    }
+    Saved { voted_for: None, ..alone.disk.read() }
+}
+
+// --- Lost messages -------------------------------------------------------------------------------
 
 /// After the first failure, a lost request is repeated at once.
 #[test]
@@ -383,23 +482,26 @@ fn a_server_that_is_gone_is_sent_empty_heartbeats() {
 
     // S1 returns, and gets both commands and then each new one.
     let heartbeats = leader.tick_after(HEARTBEAT);
-    let backlog = leader.receive_rejection(heartbeats.call_to(S1), TooShort { last: index(0) });
+    let backlog = leader.receive_rejection(heartbeats.call_to(S1), LOG_IS_EMPTY);
     assert_eq!(backlog.entry_terms_to(S1), [1, 1]);
     leader.receive_success(backlog.call_to(S1));
     assert_eq!(leader.propose("c").entry_terms_to(S1), [1]);
 }
 
-/// The entries get no answer. The first heartbeat is empty and asks whether the entries have
-/// arrived. The second one asks for the position at which to continue, and its answer makes the
-/// leader send the entries again. A call that hangs for seconds delays nothing.
+/// A call that hangs for seconds must not hold up replication. The leader gives up on it after two
+/// heartbeats, but resends the entries only once the follower has shown that it is reachable.
 #[test]
 fn entries_without_an_answer_are_sent_again_after_the_next_answer() {
     let mut leader = TestServer::synced_leader_of(3, &[1]);
     let sent = leader.propose("a");
+
+    // The first heartbeat refers to the new entry, and so asks whether that has arrived.
     let heartbeats = leader.tick_after(HEARTBEAT);
     let args = heartbeats.append_to(S1);
     assert_eq!(args.prev, at(2, T2));
     assert_eq!(args.entries.len(), 0);
+
+    // The second refers to the entry before it, and its answer brings the new entry back.
     let probe = leader.tick_after(HEARTBEAT);
     assert_eq!(probe.append_to(S1).prev, at(1, T1));
     assert!(probe.entry_terms_to(S1).is_empty());
@@ -438,67 +540,6 @@ fn a_lost_heartbeat_is_let_go() {
     let heartbeats = leader.tick_after(HEARTBEAT);
     assert!(leader.fail_call(heartbeats.call_to(S1)).messages.is_empty());
     assert!(leader.propose("a").has_call_to(S1), "S1 does not count as down");
-}
-
-/// Idle followers learn of a commit soon, not only with the next heartbeat.
-#[test]
-fn a_commit_is_spread_soon_when_nothing_else_is_said() {
-    let mut leader = TestServer::synced_leader_of(3, &[]);
-    let sent = leader.propose("a");
-    leader.receive_success(sent.call_to(S1));
-    leader.receive_success(sent.call_to(S2));
-    assert_eq!(leader.node.wake_at(), leader.now + SPREAD_COMMIT);
-
-    let announcements = leader.tick_after(SPREAD_COMMIT);
-    for peer in [S1, S2] {
-        let args = announcements.append_to(peer);
-        assert_eq!(args.leader_commit, index(1));
-        assert!(args.entries.is_empty());
-    }
-    assert_eq!(leader.node.wake_at(), leader.now + HEARTBEAT, "the commit is announced only once");
-}
-
-/// If more commands are about to be sent, these messages carry the commit index.
-#[test]
-fn a_commit_rides_with_the_next_entries() {
-    let mut leader = TestServer::synced_leader_of(3, &[]);
-    let first = leader.propose("a");
-    leader.receive_success(first.call_to(S1));
-    leader.receive_success(first.call_to(S2));
-
-    let second = leader.propose("b");
-    assert_eq!(second.append_to(S1).leader_commit, index(1));
-
-    let effects = leader.tick_after(SPREAD_COMMIT);
-    assert!(effects.messages.is_empty(), "no separate announcement is needed: {effects:?}");
-}
-
-/// Long logs are sent in parts, limited by number and size. A single command is sent whatever its
-/// size.
-#[test]
-fn a_message_is_bounded() {
-    // A group of one creates a log of 25 empty commands, 4 of 40 bytes, and 1 of 1,000 bytes.
-    let config = Config { batch_entries: 10, batch_bytes: 100, ..Config::paper(S0, 1) };
-    let mut alone = TestServer::start(config, saved_log(&[]));
-    alone.win_election();
-    for size in [vec![0; 25], vec![40; 4], vec![1000]].concat() {
-        alone.propose(&"x".repeat(size));
-    }
-
-    // With that log, the server leads a group of two, whose other log is empty.
-    let saved = Saved { voted_for: None, ..alone.disk.read() };
-    let mut leader = TestServer::start(Config { servers: 2, ..config }, saved);
-    let probes = leader.win_election();
-    let mut sent = leader.receive_rejection(probes.call_to(S1), TooShort { last: index(0) });
-    let mut batch_lengths = Vec::new();
-    while let Some(call) = sent.messages.first() {
-        batch_lengths.push(append_args(call).entries.len());
-        sent = leader.receive_success(call);
-    }
-
-    // The number of entries limits the first two batches, and their size limits the next two.
-    assert_eq!(batch_lengths, [10, 10, 5 + 2, 2, 1]);
-    assert_eq!(leader.match_index(S1), 30);
 }
 
 /// A partitioned leader continues to lead, because it cannot know that it is cut off. It steps down

@@ -30,11 +30,15 @@ fn marks_of_request(mut follower: TestServer, request: impl Into<Request>) -> Ve
     marks(&follower.receive(request))
 }
 
+/// A follower with the log `[1, 2]` that has heard from its leader, but knows of no commit.
+fn follower_in_term_2() -> TestServer {
+    TestServer::follower(&[1, 2]).with_commit_index(0)
+}
+
 #[test]
 fn ordinary_requests_reach_no_mark() {
-    let follower = || TestServer::follower(&[1, 2]).with_commit_index(0);
-    assert_eq!(marks_of_request(follower(), append(T2).after(2, T2).entries(&[2])), []);
-    assert_eq!(marks_of_request(follower(), vote_request(S1, T3, at(2, T2))), []);
+    assert_eq!(marks_of_request(follower_in_term_2(), append(T2).after(2, T2).entries(&[2])), []);
+    assert_eq!(marks_of_request(follower_in_term_2(), vote_request(S1, T3, at(2, T2))), []);
 }
 
 #[test]
@@ -44,11 +48,13 @@ fn outdated_and_repeated_requests_are_marked() {
         (append(T1).after(1, T1).entries(&[1]).into(), Mark::StaleRequest),
         (append(T2).after(1, T1).entries(&[2]).into(), Mark::DuplicateAppend),
     ] {
-        let follower = TestServer::follower(&[1, 2]).with_commit_index(0);
+        let follower = follower_in_term_2();
         assert_eq!(marks_of_request(follower, request), [mark]);
     }
 }
 
+/// The follower's log is `[1, 2, 2]`. An entry or a snapshot of term 3 conflicts with it at index
+/// 2, whereas a snapshot of term 2 either ends inside it or reaches beyond it.
 #[test]
 fn each_way_of_replacing_entries_has_its_own_mark() {
     for (request, mark) in [
@@ -105,7 +111,8 @@ fn the_mark_of_a_deposed_leader_names_the_cause() {
     assert_eq!(marks(&deposed), [Mark::LeaderDeposedByRequest]);
 }
 
-/// The leader's log has entries of term 4, but none of term 5.
+/// After a conflict, the mark depends on whether the leader's log has the follower's term. Here it
+/// has entries of term 4, but none of term 5.
 #[test]
 fn each_way_of_backing_up_has_its_own_mark() {
     for (rejection, mark) in [
@@ -121,6 +128,7 @@ fn each_way_of_backing_up_has_its_own_mark() {
     }
 }
 
+/// Entries of earlier terms on a majority wait for an entry of the leader's own term (§5.4.2).
 #[test]
 fn the_delayed_commit_of_earlier_terms_is_marked() {
     let (mut leader, probes) = TestServer::leader_of(3, &[1, 2]);

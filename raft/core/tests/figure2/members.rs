@@ -6,8 +6,8 @@
 //! - `at(3, T2)` is the log position with index 3 and term 2.
 //! - `append(T2).after(1, T1)` is a request from the leader S1, with its previous entry.
 //! - A vote request lists the candidate, its term, and the end of its log.
-//! - `leader_of(3, log)` is in a group of three, in the term after that of its last entry.
-//! - *Probes* are a new leader's first heartbeats. It is *synced* once all have been accepted.
+//! - `voters([S0, S1]).learners([S2])` is a membership. Its `entry()` is the log entry for it, and
+//!   its `sets()` are what a server reports as its members.
 
 use raft_core::consensus::{
     ChangeRejected, Config, Event, Members, RoleKind, Saved, Servers, TransferRejected,
@@ -56,6 +56,32 @@ fn demoted_follower() -> TestServer {
     learner
 }
 
+/// One of three voters in a group with the learners S3 and S4. Pre-vote and check-quorum are on.
+fn server_with_learners() -> TestServer {
+    let members = Some(voters([S0, S1, S2]).learners([S3, S4]).sets());
+    TestServer::start(Config { members, ..Config::new(S0, 3) }, saved_log(&[1]))
+}
+
+/// Like `server_with_learners`, as the leader of term 2. All servers have its two entries.
+fn leader_with_learners() -> TestServer {
+    let mut leader = server_with_learners();
+
+    // The election has two rounds: S1 grants its pre-vote while in term 1, and its vote in term 2.
+    let mut sent = leader.time_out();
+    for voter_term in [T1, T2] {
+        assert!(!sent.has_call_to(S3) && !sent.has_call_to(S4), "learners have no vote");
+        sent = leader.receive_reply(sent.call_to(S1), vote_granted(voter_term));
+    }
+    leader.receive_all_successes(&sent);
+
+    let proposed = leader.propose("x");
+    leader.receive_all_successes(&proposed);
+    assert_eq!(leader.node.commit(), index(2));
+    leader
+}
+
+// --- Making a change -----------------------------------------------------------------------------
+
 #[test]
 fn a_group_with_fixed_members_rejects_changes() {
     let mut leader = TestServer::synced_leader_of(3, &[1]);
@@ -84,7 +110,8 @@ fn ids_out_of_range_are_rejected() {
     }
 }
 
-/// Until then, a competing change of an earlier leader could still take effect.
+/// Until a leader has committed an entry of its own term, a competing change of an earlier leader
+/// could still take effect, and the majorities of the two might not overlap.
 #[test]
 fn voters_change_only_after_a_commit_in_the_own_term() {
     let mut leader = new_leader_of(4);
@@ -104,6 +131,7 @@ fn voters_change_only_after_a_commit_in_the_own_term() {
     assert_eq!(leader.change_members(&without_s3).outcome, Ok(at(2, T1)));
 }
 
+/// Old and new majorities are sure to overlap only if they differ by one voter (dissertation §4.1).
 #[test]
 fn one_voter_changes_at_a_time() {
     let mut leader = established_leader_of(5);
@@ -120,6 +148,7 @@ fn one_voter_changes_at_a_time() {
     assert_eq!(own_removal.outcome, Err(ChangeRejected::Leader));
 }
 
+/// A change takes effect when it is appended, so it is committed by a majority of the new voters.
 #[test]
 fn a_leader_counts_with_the_new_members_at_once() {
     let mut leader = established_leader_of(3);
@@ -135,30 +164,7 @@ fn a_leader_counts_with_the_new_members_at_once() {
     assert_eq!(leader.node.commit(), index(4));
 }
 
-#[test]
-fn learners_receive_entries_and_do_not_count() {
-    let mut leader = established_leader_of(3);
-    let added = leader.change_members(&voters([S0, S1, S2]).learners([S3]));
-    assert_eq!(added.outcome, Ok(at(2, T1)));
-
-    // The leader contacts the new learner at its next tick. That copy does not commit the entry.
-    let first_contact = leader.step(Event::Tick);
-    leader.receive_success(first_contact.call_to(S3));
-    assert_eq!(leader.match_index(S3), 2);
-    assert_eq!(leader.node.commit(), index(1));
-
-    // The copy of a voter does.
-    leader.receive_success(added.effects.call_to(S1));
-    assert_eq!(leader.node.commit(), index(2));
-}
-
-#[test]
-fn a_learner_starts_no_election() {
-    let mut learner = demoted_follower();
-    assert!(learner.time_out().messages.is_empty());
-    assert_eq!(learner.role(), RoleKind::Follower);
-}
-
+/// Promoting a learner that is down or far behind could leave the group unable to commit.
 #[test]
 fn a_new_voter_must_answer_and_have_the_log() {
     let mut leader = established_leader_of(1);
@@ -179,6 +185,31 @@ fn a_new_voter_must_answer_and_have_the_log() {
     assert_eq!(leader.change_members(&promoted).outcome, Err(behind));
     assert!(leader.node.progress(S1).is_some(), "it remains a learner");
 }
+
+/// A follower that dies while the group is idle still has the whole log, and lost heartbeats do not
+/// mark it as silent. The leader must nevertheless not count on it for a new majority.
+#[test]
+fn a_server_that_has_died_in_a_quiet_time_does_not_answer() {
+    let mut leader = established_leader_of(3);
+    leader.run_heartbeats(HEARTBEATS_UNTIL_TIMEOUT, &[S1]);
+    assert_eq!(leader.change_members(&voters([S0, S2])).outcome, Err(ChangeRejected::NoMajority));
+    assert_eq!(leader.change_members(&voters([S0, S1])).outcome, Ok(at(2, T1)));
+}
+
+/// A read that waits for the only follower is confirmed as soon as that follower is removed.
+#[test]
+fn a_read_does_not_wait_for_a_server_that_has_left() {
+    let mut leader = established_leader_of(2);
+    let read = leader.step(Event::Read);
+    assert_eq!(read.confirmed, None);
+
+    let confirmed =
+        leader.change_members(&voters([S0])).effects.confirmed.expect("the leader is a majority");
+    assert_eq!(Some(Ok(confirmed.up_to)), read.read);
+    assert!(leader.step(Event::Read).confirmed.is_some(), "later reads are not blocked either");
+}
+
+// --- Members in the log and in snapshots ---------------------------------------------------------
 
 #[test]
 fn a_server_uses_the_latest_members_in_its_log() {
@@ -222,13 +253,26 @@ fn a_snapshot_contains_the_members_at_its_end() {
     assert_eq!(other.node.members(), Members::first(3));
 }
 
-/// The candidate may have been added by an entry that is not in this server's log yet.
+/// A snapshot from another leader replaces a log that contains an uncommitted membership change.
+/// The server must return to the members from before that change.
+#[test]
+fn a_snapshot_takes_back_a_change_in_a_conflicting_log() {
+    let mut follower = empty_follower();
+    let log = [entry_at(1, T1), entry_at(2, T1), voters([S0, S1]).entry()];
+    follower.receive(append(T1).exact_entries(&log));
+    follower.receive(install(T2, snapshot_at(2, T2)));
+    assert_eq!(follower.node.members(), voters([S0, S1, S2]).sets());
+}
+
+/// A server may vote for a candidate that is not among its members, because the candidate may have
+/// been added by an entry that this server lacks.
 #[test]
 fn unknown_candidates_are_answered() {
     let unknown = ServerId::new(7);
     assert!(empty_follower().grants(vote_request(unknown, T1, LOG_START)));
 }
 
+/// Membership entries share the log with commands, but are never delivered to the service.
 #[test]
 fn members_are_not_for_the_service() {
     // Entry 1 is a command, and entries 2 and 3 are membership entries.
@@ -246,50 +290,30 @@ fn members_are_not_for_the_service() {
     assert!(effects.save.is_empty());
 }
 
-/// A follower that dies while the group is idle still has the whole log, and lost heartbeats do not
-/// mark it as silent. The leader must nevertheless not count on it for a new majority.
+// --- Learners ------------------------------------------------------------------------------------
+
 #[test]
-fn a_server_that_has_died_in_a_quiet_time_does_not_answer() {
+fn learners_receive_entries_and_do_not_count() {
     let mut leader = established_leader_of(3);
-    leader.run_heartbeats(HEARTBEATS_UNTIL_TIMEOUT, &[S1]);
-    assert_eq!(leader.change_members(&voters([S0, S2])).outcome, Err(ChangeRejected::NoMajority));
-    assert_eq!(leader.change_members(&voters([S0, S1])).outcome, Ok(at(2, T1)));
+    let added = leader.change_members(&voters([S0, S1, S2]).learners([S3]));
+    assert_eq!(added.outcome, Ok(at(2, T1)));
+
+    // The leader contacts the new learner at its next tick. That copy does not commit the entry.
+    let first_contact = leader.step(Event::Tick);
+    leader.receive_success(first_contact.call_to(S3));
+    assert_eq!(leader.match_index(S3), 2);
+    assert_eq!(leader.node.commit(), index(1));
+
+    // The copy of a voter does.
+    leader.receive_success(added.effects.call_to(S1));
+    assert_eq!(leader.node.commit(), index(2));
 }
 
 #[test]
-fn a_read_does_not_wait_for_a_server_that_has_left() {
-    let mut leader = established_leader_of(2);
-    let read = leader.step(Event::Read);
-    assert_eq!(read.confirmed, None);
-
-    let confirmed =
-        leader.change_members(&voters([S0])).effects.confirmed.expect("the leader is a majority");
-    assert_eq!(Some(Ok(confirmed.up_to)), read.read);
-    assert!(leader.step(Event::Read).confirmed.is_some(), "later reads are not blocked either");
-}
-
-/// Like `server_with_learners`, as the leader of term 2. All servers have its two entries.
-fn leader_with_learners() -> TestServer {
-    let mut leader = server_with_learners();
-
-    // The election has two rounds: pre-votes, and then votes.
-    let mut sent = leader.time_out();
-    for voter_term in [T1, T2] {
-        assert!(!sent.has_call_to(S3) && !sent.has_call_to(S4), "learners have no vote");
-        sent = leader.receive_reply(sent.call_to(S1), vote_granted(voter_term));
-    }
-    leader.receive_all_successes(&sent);
-
-    let proposed = leader.propose("x");
-    leader.receive_all_successes(&proposed);
-    assert_eq!(leader.node.commit(), index(2));
-    leader
-}
-
-/// One of three voters in a group with the learners S3 and S4. Pre-vote and check-quorum are on.
-fn server_with_learners() -> TestServer {
-    let members = Some(voters([S0, S1, S2]).learners([S3, S4]).sets());
-    TestServer::start(Config { members, ..Config::new(S0, 3) }, saved_log(&[1]))
+fn a_learner_starts_no_election() {
+    let mut learner = demoted_follower();
+    assert!(learner.time_out().messages.is_empty());
+    assert_eq!(learner.role(), RoleKind::Follower);
 }
 
 #[test]
@@ -334,7 +358,8 @@ fn dead_learners_depose_no_leader() {
     assert_eq!(leader.change_members(&voters([S0, S1]).learners([S3, S4])).outcome, Ok(at(3, T2)));
 }
 
-/// S2 is down, so without S1 the leader would be the only voter that runs.
+/// S2 is down, so removing S1 would leave the leader as the only running voter of two. The answers
+/// of the learners do not make up for that.
 #[test]
 fn learners_do_not_allow_a_removal() {
     let mut leader = leader_with_learners();
@@ -343,6 +368,7 @@ fn learners_do_not_allow_a_removal() {
     assert_eq!(outcome, Err(ChangeRejected::NoMajority));
 }
 
+/// Leadership is never transferred to a learner, even if the learners have the longest logs.
 #[test]
 fn learners_do_not_take_over() {
     let mut leader = leader_with_learners();
@@ -362,7 +388,8 @@ fn learners_do_not_take_over() {
     assert_eq!(learner.node.term(), T1);
 }
 
-/// S3 has the whole log, but is still recovering from the loss of its disk, so it could not vote.
+/// S3 has the whole log, but the nonce in its reply shows that it is still recovering from the loss
+/// of its disk. It could not vote yet, so it is not promoted.
 #[test]
 fn a_learner_that_is_being_refilled_gets_no_vote() {
     let mut leader = leader_with_learners();
@@ -371,14 +398,4 @@ fn a_learner_that_is_being_refilled_gets_no_vote() {
 
     let outcome = leader.change_members(&voters([S0, S1, S2, S3]).learners([S4])).outcome;
     assert!(matches!(outcome, Err(ChangeRejected::Behind { .. })), "{outcome:?}");
-}
-
-/// A snapshot from another leader replaces a log that contains an uncommitted membership change.
-#[test]
-fn a_snapshot_takes_back_a_change_in_a_conflicting_log() {
-    let mut follower = empty_follower();
-    let log = [entry_at(1, T1), entry_at(2, T1), voters([S0, S1]).entry()];
-    follower.receive(append(T1).exact_entries(&log));
-    follower.receive(install(T2, snapshot_at(2, T2)));
-    assert_eq!(follower.node.members(), voters([S0, S1, S2]).sets());
 }

@@ -50,6 +50,7 @@ pub fn index(number: u64) -> Index {
     Index::new(number)
 }
 
+/// A range of log indexes, in the form in which the core reports committed or unsaved entries.
 pub fn indexes(range: std::ops::RangeInclusive<u64>) -> IndexRange {
     IndexRange { first: index(*range.start()), last: index(*range.end()) }
 }
@@ -99,6 +100,7 @@ pub fn snapshot_taken(last: u64) -> Event {
     }
 }
 
+/// The content of a snapshot. It depends only on the index, so the snapshots of all servers agree.
 fn service_state_at(index: u64) -> Arc<Vec<u8>> {
     Arc::new(format!("state at {index}").into_bytes())
 }
@@ -115,7 +117,8 @@ pub fn vote_args(candidate: ServerId, term: Term, last: LogPosition) -> RequestV
     RequestVoteArgs { term, candidate, last, kind: VoteKind::Vote, is_member: true }
 }
 
-/// Builds an AppendEntries request. Call its methods in the order in which they are defined.
+/// Builds an AppendEntries request. Call `after` before `entries`, because each entry's command is
+/// derived from its index.
 #[derive(Clone)]
 pub struct AppendBuilder {
     pub args: AppendEntriesArgs,
@@ -192,6 +195,7 @@ pub fn vote_refused(term: Term) -> Reply {
     Reply::Vote(RequestVoteReply { term, granted: false })
 }
 
+/// The reply of a healthy follower to AppendEntries.
 pub fn append_reply(term: Term, outcome: AppendOutcome) -> Reply {
     Reply::Append(AppendEntriesReply { term, outcome, recovering: None })
 }
@@ -204,6 +208,7 @@ pub fn recovering_reply(term: Term, outcome: AppendOutcome, nonce: u64) -> Reply
     Reply::Append(AppendEntriesReply { term, outcome, recovering: Some(nonce) })
 }
 
+/// The reply of a healthy follower to InstallSnapshot, which has no outcome besides the term.
 pub fn snapshot_reply(term: Term) -> Reply {
     Reply::Snapshot(InstallSnapshotReply { term, recovering: None })
 }
@@ -215,6 +220,7 @@ pub struct Membership {
     pub list: Vec<Member>,
 }
 
+/// A membership with these voters and no learners.
 pub fn voters(ids: impl IntoIterator<Item = ServerId>) -> Membership {
     Membership { list: Vec::new() }.with(MemberKind::Voter, ids)
 }

@@ -26,6 +26,8 @@ fn a_repeated_success_moves_nothing() {
     leader.receive_success(second.call_to(S1));
     assert_eq!(leader.match_index(S1), 2);
     assert_eq!(leader.next_index(S1), 3);
+
+    // The answer to the first request arrives again.
     assert!(leader.receive_success(first.call_to(S1)).messages.is_empty());
     assert_eq!(leader.match_index(S1), 2);
     assert_eq!(leader.next_index(S1), 3);
@@ -41,6 +43,8 @@ fn successes_out_of_order_count_for_what_they_carried() {
     leader.propose("b");
     let second = leader.fail_call(first.call_to(S1)); // given up, but it did arrive
     leader.propose("c");
+
+    // The second request has "a" and "b", and is answered before the first.
     leader.receive_success(second.call_to(S1));
     assert_eq!(leader.match_index(S1), 2, "two entries, though the log has three");
     leader.receive_success(first.call_to(S1));
@@ -53,6 +57,8 @@ fn successes_out_of_order_count_for_what_they_carried() {
 fn a_late_success_counts() {
     let mut leader = TestServer::synced_leader_of(3, &[]);
     let first = leader.propose("a");
+
+    // The leader gives up on a request at the second heartbeat after it.
     leader.tick_after(HEARTBEAT);
     leader.tick_after(HEARTBEAT);
     assert_eq!(leader.receive_success(first.call_to(S1)).committed, Some(indexes(1..=1)));
@@ -67,12 +73,8 @@ fn a_refusal_overtaken_by_a_success_moves_nothing() {
     let heartbeats = leader.tick_after(HEARTBEAT);
     leader.receive_success(heartbeats.call_to(S1));
     assert_eq!(leader.match_index(S1), 3);
-    assert!(
-        leader
-            .receive_rejection(probes.call_to(S1), TooShort { last: index(1) })
-            .messages
-            .is_empty()
-    );
+    let effects = leader.receive_rejection(probes.call_to(S1), TooShort { last: index(1) });
+    assert!(effects.messages.is_empty());
     assert_eq!(leader.match_index(S1), 3);
     assert_eq!(leader.next_index(S1), 4);
 }
@@ -83,12 +85,8 @@ fn a_repeated_refusal_leads_back_once() {
     let (mut leader, probes) = TestServer::leader_of(3, &[1, 1, 1]);
     let resent = leader.receive_rejection(probes.call_to(S1), TooShort { last: index(1) });
     assert_eq!(resent.append_to(S1).prev, at(1, T1));
-    assert!(
-        leader
-            .receive_rejection(probes.call_to(S1), TooShort { last: index(1) })
-            .messages
-            .is_empty()
-    );
+    let effects = leader.receive_rejection(probes.call_to(S1), TooShort { last: index(1) });
+    assert!(effects.messages.is_empty());
 
     leader.receive_success(resent.call_to(S1));
     assert_eq!(leader.match_index(S1), 3);
@@ -102,6 +100,7 @@ fn a_refusal_from_before_falling_back_is_ignored() {
     let heartbeats = leader.tick_after(HEARTBEAT); // asks about the same place
     let resent = leader.receive_rejection(heartbeats.call_to(S1), TooShort { last: index(2) });
     assert_eq!(resent.append_to(S1).prev, at(2, T2));
+
     let late = leader.receive_rejection(probes.call_to(S1), Conflict { term: T1, first: index(1) });
     assert!(late.messages.is_empty());
 }
@@ -113,11 +112,11 @@ fn a_refusal_from_before_falling_back_is_ignored() {
 fn a_refusal_never_undoes_the_way_back() {
     // Two rejections take the leader back to entry 3, and then to entry 1.
     let (mut leader, probes) = TestServer::leader_of(3, &[1, 2, 3, 4]);
-    let second = leader.receive_rejection(probes.call_to(S1), TooShort { last: index(3) });
-    assert_eq!(second.append_to(S1).prev, at(3, T3));
-    let third =
-        leader.receive_rejection(second.call_to(S1), Conflict { term: T1, first: index(1) });
-    assert_eq!(third.append_to(S1).prev, at(1, T1));
+    let after_entry_3 = leader.receive_rejection(probes.call_to(S1), TooShort { last: index(3) });
+    assert_eq!(after_entry_3.append_to(S1).prev, at(3, T3));
+    let after_entry_1 =
+        leader.receive_rejection(after_entry_3.call_to(S1), Conflict { term: T1, first: index(1) });
+    assert_eq!(after_entry_1.append_to(S1).prev, at(1, T1));
 
     // The rejection of the heartbeat suggests entry 3 again.
     let heartbeats = leader.tick_after(HEARTBEAT);
@@ -173,6 +172,7 @@ fn answers_to_a_deposed_leader_change_nothing() {
     let mut leader = TestServer::synced_leader_of(3, &[]);
     let sent = leader.propose("a");
     leader.receive(vote_request(S2, T2, at(9, T1)));
+
     let before = leader.node.view();
     assert!(leader.receive_success(sent.call_to(S1)).messages.is_empty());
     let effects = leader.receive_rejection(sent.call_to(S2), TooShort { last: index(0) });

@@ -1,6 +1,9 @@
 //! Persistent state (Figure 2) and restarts: after normal stops, after crashes between a snapshot
 //! and the trimmed log, and with invalid saved states (§7, §5.1).
 //!
+//! Saving a snapshot takes two writes: first the snapshot, and then the header with the trimmed
+//! log. The *base* of a log is the position before its first entry, where the snapshot should end.
+//!
 //! Each test plays the peers of S0, the server under test, in this notation:
 //! - `T2` is term 2, and `[1, 1, 2]` is a log, written as the terms of its entries.
 //! - `at(3, T2)` is the log position with index 3 and term 2.
@@ -25,12 +28,7 @@ fn restore(saved: Saved) -> Result<Node, RestoreError> {
     Node::restore(Config::paper(S0, 3), saved, Time::ZERO, &mut lowest_rng())
 }
 
-/// Takes a step that saves a snapshot, crashes after the first of its two writes, and restarts.
-fn crash_between_writes(server: &mut TestServer, event: Event) {
-    let effects = server.node.step(server.now, event, &mut lowest_rng());
-    server.disk.write_snapshot(&server.node, &effects.save);
-    server.restart();
-}
+// --- Ordinary restarts ---------------------------------------------------------------------------
 
 /// Term, vote and log survive a restart, but role and commit index do not. A leader that crashes
 /// restarts as a follower with nothing committed.
@@ -86,6 +84,42 @@ fn entries_survive_a_restart() {
     assert!(!follower.grants(vote_request(S2, T9, at(9, T1))));
 }
 
+/// The harness compares the disk with the server's state after each step, so this test only has to
+/// cause every kind of save.
+#[test]
+fn what_is_saved_equals_what_the_server_has_after_every_step() {
+    let mut follower = TestServer::follower(&[1, 1, 1]);
+
+    // Truncate and append in one save.
+    follower.receive(append(T2).after(1, T1).entries(&[2, 2, 2]).commit(2));
+    follower.restart();
+
+    // Only append, and then trim the front of the log.
+    follower.receive(append(T2).after(4, T2).entries(&[2]).commit(4));
+    follower.snapshot_up_to(3);
+    follower.restart();
+
+    // Truncate a trimmed log, and then replace all of it.
+    follower.receive(append(T3).after(4, T2).entries(&[3, 3]).commit(4));
+    follower.receive(install(T3, snapshot_at(9, T3)));
+    follower.restart();
+
+    // Append to the empty log. The last snapshot brings nothing new but its leader's term.
+    follower.receive(append(T3).after(9, T3).entries(&[3]).commit(10));
+    follower.receive(install(T4, snapshot_at(10, T3)));
+    assert_eq!(follower.node.base(), at(9, T3));
+    assert_eq!(follower.node.last(), at(10, T3));
+}
+
+// --- Crashes while a snapshot is saved -----------------------------------------------------------
+
+/// Takes a step that saves a snapshot, crashes after the first of its two writes, and restarts.
+fn crash_between_writes(server: &mut TestServer, event: Event) {
+    let effects = server.node.step(server.now, event, &mut lowest_rng());
+    server.disk.write_snapshot(&server.node, &effects.save);
+    server.restart();
+}
+
 /// A crash after the service's snapshot was written and before the log was trimmed. The log is
 /// trimmed during the restart, and the next save contains this change.
 #[test]
@@ -139,7 +173,8 @@ fn a_crash_between_a_leaders_snapshot_and_trimmed_log_loses_nothing() {
     }
 }
 
-/// The crash has lost the term of the snapshot. The saved vote belongs to an earlier term.
+/// A crash has left a snapshot of term 3 beside a header of term 1. The server enters term 3, in
+/// which its saved vote does not apply.
 #[test]
 fn a_vote_is_not_carried_into_the_term_of_a_snapshot() {
     let disk = Saved { voted_for: Some(S2), snapshot: Some(snapshot_at(5, T3)), ..saved_log(&[1]) };
@@ -161,32 +196,7 @@ fn a_crash_before_the_snapshot_leaves_the_old_state() {
     assert_eq!(follower.node.last(), at(3, T2));
 }
 
-/// The harness compares the disk with the server's state after each step, so this test only has to
-/// cause every kind of save.
-#[test]
-fn what_is_saved_equals_what_the_server_has_after_every_step() {
-    let mut follower = TestServer::follower(&[1, 1, 1]);
-
-    // Truncate and append in one save.
-    follower.receive(append(T2).after(1, T1).entries(&[2, 2, 2]).commit(2));
-    follower.restart();
-
-    // Only append, and then trim the front of the log.
-    follower.receive(append(T2).after(4, T2).entries(&[2]).commit(4));
-    follower.snapshot_up_to(3);
-    follower.restart();
-
-    // Truncate a trimmed log, and then replace all of it.
-    follower.receive(append(T3).after(4, T2).entries(&[3, 3]).commit(4));
-    follower.receive(install(T3, snapshot_at(9, T3)));
-    follower.restart();
-
-    // Append to the empty log. The last snapshot brings nothing new but its leader's term.
-    follower.receive(append(T3).after(9, T3).entries(&[3]).commit(10));
-    follower.receive(install(T4, snapshot_at(10, T3)));
-    assert_eq!(follower.node.base(), at(9, T3));
-    assert_eq!(follower.node.last(), at(10, T3));
-}
+// --- Invalid saved states ------------------------------------------------------------------------
 
 /// The state that the following tests corrupt. A saved state that no run can produce causes an
 /// error that names the problem, and the server never starts with an empty state instead.
