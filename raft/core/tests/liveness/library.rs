@@ -4,6 +4,11 @@
 //! These tests are only for the library. Students may have taken that code from an earlier release,
 //! and their guide does not demand these details, so handouts lack this file.
 //!
+//! A server that has lost its disk is *recovering*: it counts towards no majority until the leader
+//! permits it to, in the `refill` field of a request. `Past::Member` means that a server has known
+//! a leader and lost nothing. A leader *retains* entries from before its snapshot for followers
+//! that still need them.
+//!
 //! Each test plays the peers of S0, the server under test, in this notation:
 //! - `T2` is term 2, and `[1, 1, 2]` is a log, written as the terms of its entries.
 //! - `at(3, T2)` is the log position with index 3 and term 2.
@@ -25,6 +30,8 @@ use crate::notation::{
     S0, S1, S2, S3, S4, T0, T1, T2, T3, T9, append, at, heartbeat, index, install, saved_log,
     snapshot_at, vote_granted, vote_refused, vote_request, voters,
 };
+
+// --- Who belongs to the group --------------------------------------------------------------------
 
 /// S4 is not in a group of three, so neither its requests nor its replies change the term.
 #[test]
@@ -54,6 +61,22 @@ fn no_server_starts_with_an_id_out_of_range() {
     assert!(matches!(vote_too_high, RestoreError::UnknownVote { .. }));
 }
 
+/// A server that is removed and added again may return with another disk, so the leader must not
+/// rely on what it had acknowledged before.
+#[test]
+fn a_leader_forgets_the_log_of_a_removed_server() {
+    let members = Some(voters([S0, S1, S2]).learners([S3]).sets());
+    let config = Config { members, ..Config::new(S0, 3) };
+    let mut leader = TestServer::synced_leader(config, saved_log(&[1]));
+    assert_eq!(leader.match_index(S3), 1);
+
+    leader.change_members(&voters([S0, S1, S2]));
+    leader.change_members(&voters([S0, S1, S2]).learners([S3]));
+    assert_eq!(leader.match_index(S3), 0);
+}
+
+// --- Lost disks ----------------------------------------------------------------------------------
+
 /// A server that believes its disk to be empty gives its vote to the first leader that it hears. A
 /// candidate must not believe that, or it would vote twice in its term.
 #[test]
@@ -79,7 +102,9 @@ fn a_first_leader_does_not_wait_for_slow_disks_forever() {
     assert_eq!(leader.role(), RoleKind::Follower);
 }
 
-/// A heartbeat overtakes an entry, which reaches the follower only after the loss of its disk.
+/// A heartbeat overtakes an entry, which reaches the follower only after the loss of its disk. The
+/// leader must notice the recovery from that answer, although a later request was answered
+/// normally.
 #[test]
 fn an_answer_from_after_the_loss_does_not_count_although_its_request_is_earlier() {
     let mut leader = leader_of(3, &[]);
@@ -90,6 +115,7 @@ fn an_answer_from_after_the_loss_does_not_count_although_its_request_is_earlier(
     assert_eq!(leader.node.commit(), index(0));
 }
 
+/// The commit index never falls, even if a lost disk leaves a committed entry on only a minority.
 #[test]
 fn an_entry_stays_committed_when_a_follower_loses_it() {
     // All servers have entry 1, and entry 2 is committed with S1 alone.
@@ -123,7 +149,9 @@ fn ends_recovery_of_s2(saved: Saved, responsive: &[ServerId]) -> bool {
     leader.tick_after(HEARTBEAT).append_to(S2).refill.is_some()
 }
 
-/// A leader that has committed nothing does not know the majorities that could have replaced it.
+/// Before it ends a recovery, a leader must rule out that another has replaced it. If the members
+/// can change and it has committed nothing, it does not know which majorities could have done so.
+/// It therefore needs the answers of all other servers.
 #[test]
 fn a_new_leader_of_changing_members_ends_a_recovery_only_if_all_have_answered() {
     assert!(ends_recovery_of_s2(saved_log(&[1]), &[S1, S3, S4]));
@@ -134,20 +162,10 @@ fn a_new_leader_of_changing_members_ends_a_recovery_only_if_all_have_answered() 
     assert!(!ends_recovery_of_s2(s4_removed, &[S1, S3]), "the removal may not be committed");
 }
 
-/// A server that is removed and added again may return with another disk.
-#[test]
-fn a_leader_forgets_the_log_of_a_removed_server() {
-    let members = Some(voters([S0, S1, S2]).learners([S3]).sets());
-    let config = Config { members, ..Config::new(S0, 3) };
-    let mut leader = TestServer::synced_leader(config, saved_log(&[1]));
-    assert_eq!(leader.match_index(S3), 1);
+// --- Logs that a snapshot replaces ---------------------------------------------------------------
 
-    leader.change_members(&voters([S0, S1, S2]));
-    leader.change_members(&voters([S0, S1, S2]).learners([S3]));
-    assert_eq!(leader.match_index(S3), 0);
-}
-
-/// A conflicting snapshot replaces the entries 2 and 3 while they are still being saved.
+/// A conflicting snapshot replaces the entries 2 and 3 while they are still being saved. The
+/// completion of that save says nothing about the new log.
 #[test]
 fn a_save_of_a_replaced_log_makes_no_entry_durable() {
     let config = Config { delayed_saves: true, ..Config::new(S0, 3) };

@@ -5,9 +5,12 @@
 //! |---|---|
 //! | `pre_vote`, `check_quorum` | keeping a healthy leader, and replacing one that is cut off |
 //! | `transfer` | handing the leadership to another server |
-//! | `replication`, `sending` | slow links, slow disks, and followers that are far behind |
+//! | `pipelining`, `large_requests` | replication over slow links |
+//! | `own_disk`, `follower_disks` | replication with slow or full disks |
+//! | `retention`, `catching_up` | followers that are behind the leader's snapshot |
+//! | `overload` | limits on uncommitted entries |
 //! | `slow_disks` | elections in which saving a vote takes long |
-//! | `recovery` | a server that has lost its disk |
+//! | `empty_disks`, `recovery`, `recovery_leader` | a server that has lost its disk |
 //!
 //! The tests use the `harness`, `notation` and `disk` of the tests of Figure 2, to which `helpers`
 //! adds what only the extensions need.
@@ -25,11 +28,18 @@ mod helpers;
 #[path = "../figure2/notation.rs"]
 mod notation;
 
+mod catching_up;
 mod check_quorum;
+mod empty_disks;
+mod follower_disks;
+mod large_requests;
 mod library;
+mod overload;
+mod own_disk;
+mod pipelining;
 mod pre_vote;
 mod recovery;
-mod replication;
-mod sending;
+mod recovery_leader;
+mod retention;
 mod slow_disks;
 mod transfer;

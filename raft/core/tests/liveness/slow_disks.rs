@@ -38,6 +38,8 @@ fn outlast_timeout(server: &mut TestServer) -> Effects {
 fn a_vote_from_before_the_timeout_must_be_repeated() {
     let (mut candidate, first) = patient_candidate();
     candidate.receive_reply(first.call_to(S1), vote_granted(T2));
+
+    // After the timeout, only the vote of S2 answers a current request.
     let second = outlast_timeout(&mut candidate);
     candidate.receive_reply(first.call_to(S3), vote_granted(T2));
     candidate.receive_reply(second.call_to(S2), vote_granted(T2));
@@ -63,7 +65,9 @@ fn an_election_that_is_lost_is_not_prolonged() {
 fn an_election_ends_when_a_disk_would_count_as_stuck() {
     let (mut candidate, _) = patient_candidate();
     let timing = candidate.node.config().timing;
-    for _ in 1..timing.disk_patience / timing.election_max {
+    let timeouts_until_stuck = timing.disk_patience / timing.election_max;
+
+    for _ in 0..timeouts_until_stuck - 1 {
         outlast_timeout(&mut candidate);
         assert_eq!(candidate.node.term(), T2);
     }
@@ -82,7 +86,8 @@ fn candidate_in_a_split_vote() -> (TestServer, Effects) {
     (server, pre_votes)
 }
 
-/// S2 has not even answered the pre-vote, which needs no disk.
+/// S2 has not even answered the pre-vote, which needs no disk. So it is down rather than slow, and
+/// the candidate starts over.
 #[test]
 fn a_split_vote_does_not_wait_for_a_server_that_is_down() {
     let (mut candidate, _) = candidate_in_a_split_vote();
@@ -102,7 +107,8 @@ fn a_split_vote_waits_for_a_server_whose_pre_vote_came_late() {
     }
 }
 
-/// S1 and S2 split the vote of term 2, and this server has voted for S1.
+/// S1 and S2 split the vote of term 2, and this server has voted for S1. Other votes for S1 may
+/// still be being saved, so the server does not yet help S2 to start another term.
 #[test]
 fn a_voter_refuses_the_pre_vote_of_a_rival_until_its_own_timer_expires() {
     let mut server = follower_of(5, &[1]);
@@ -114,8 +120,8 @@ fn a_voter_refuses_the_pre_vote_of_a_rival_until_its_own_timer_expires() {
     assert!(server.grants(pre_vote_request(S2, T3, at(1, T1))));
 }
 
-/// A promoted learner that does not know it yet votes, but never runs for leader. So its timer
-/// would not end the refusal.
+/// A learner that has missed its promotion votes, but never starts an election. If it refused
+/// rivals until its own election, as other voters do, it would refuse them forever.
 #[test]
 fn a_voter_that_cannot_lead_does_not_wait_for_a_winner() {
     let members = Some(voters([S1, S2]).learners([S0]).sets());
@@ -127,7 +133,8 @@ fn a_voter_that_cannot_lead_does_not_wait_for_a_winner() {
     assert!(server.grants(pre_vote_request(S2, T3, at(1, T1))));
 }
 
-/// The model checker resets the clock after every step.
+/// The model checker sets the clock back to 0 after every step, with `forget_past`. That must not
+/// extend the time for which a candidate waits.
 #[test]
 fn an_election_ends_in_time_although_the_clock_is_reset() {
     let (mut candidate, _) = patient_candidate();
@@ -141,14 +148,17 @@ fn an_election_ends_in_time_although_the_clock_is_reset() {
     assert_eq!(candidate.node.term(), T3);
 }
 
-/// The sender of the pre-votes may be a server that receives nothing, and so can never win.
+/// A server that grants a pre-vote leaves the candidate time to save its vote. It does so only
+/// once, because the candidate may be unable to receive anything, and would then block elections
+/// forever.
 #[test]
 fn a_server_that_grants_a_pre_vote_postpones_its_own_election_once() {
     let mut server = follower_of(3, &[1]);
     server.node.tolerate_slow_disks();
 
     // The first request postpones the election by two timeouts, and its repetitions add nothing.
-    for _ in 1..2 * MAX_ELECTION_TIMEOUT / HEARTBEAT {
+    let postponed_heartbeats = 2 * MAX_ELECTION_TIMEOUT / HEARTBEAT;
+    for _ in 0..postponed_heartbeats - 1 {
         assert!(server.grants(pre_vote_request(S1, T2, at(1, T1))));
         assert!(server.tick_after(HEARTBEAT).messages.is_empty());
     }
@@ -157,7 +167,8 @@ fn a_server_that_grants_a_pre_vote_postpones_its_own_election_once() {
     assert_eq!(server.role(), RoleKind::PreCandidate);
 }
 
-/// If it won the pre-vote, it would depose the candidate that it has just voted for.
+/// If the server went on to win its pre-vote, it would depose the candidate that it has just voted
+/// for.
 #[test]
 fn a_server_that_grants_its_vote_abandons_its_own_pre_vote() {
     let mut server = follower_of(3, &[1]);
