@@ -30,7 +30,7 @@ pub enum Action {
     Deliver,
 }
 
-/// The probabilities that shape a run.
+/// The probabilities that shape a run, in thousandths.
 #[derive(Clone, Copy, Debug)]
 pub struct Conditions {
     /// A message is lost.
@@ -102,91 +102,113 @@ pub const HEALTHY: Conditions = Conditions {
 
 /// The conditions with faults. Consecutive seeds use them in turn.
 pub const FAULTY: [Conditions; 10] = [
-    // A little of everything.
-    Conditions {
-        loss: 50,
-        duplicate: 50,
-        reorder: 200,
-        crash: 2,
-        partition: 2,
-        snapshot: 10,
-        propose: 60,
-        ..HEALTHY
-    },
-    // Most messages arrive out of order.
-    Conditions { loss: 10, duplicate: 200, reorder: 700, snapshot: 20, propose: 80, ..HEALTHY },
-    // Servers crash often.
-    Conditions {
-        loss: 20,
-        transfer: 5,
-        crash: 15,
-        reorder: 100,
-        snapshot: 10,
-        propose: 60,
-        tick_limit: 40,
-        ..HEALTHY
-    },
-    // Partitioned servers fall behind the snapshots of the others.
-    Conditions {
-        partition: 5,
-        duplicate: 20,
-        reorder: 50,
-        snapshot: 50,
-        propose: 100,
-        pass_time: 250,
-        ..HEALTHY
-    },
-    // A quarter of the messages are lost.
-    Conditions {
-        loss: 250,
-        duplicate: 150,
-        reorder: 300,
-        crash: 4,
-        snapshot: 5,
-        tick_limit: 25,
-        ..HEALTHY
-    },
-    // The leader changes often under load.
-    Conditions {
-        partition: 4,
-        crash: 4,
-        transfer: 10,
-        duplicate: 50,
-        reorder: 100,
-        propose: 150,
-        tick_limit: 60,
-        ..HEALTHY
-    },
-    // Leaders get a command only just before they are deposed, as in Figure 8.
-    Conditions { depose: 15, propose: 0, snapshot: 2, pass_time: 300, tick_limit: 60, ..HEALTHY },
-    // Messages of earlier leaders keep arriving.
-    Conditions {
-        depose: 10,
-        transfer: 5,
-        reorder: 700,
-        duplicate: 300,
-        propose: 20,
-        tick_limit: 80,
-        ..HEALTHY
-    },
-    // Disks are lost among partitions and crashes.
-    Conditions {
-        wipe: 10,
-        partition: 4,
-        crash: 4,
-        reorder: 300,
-        duplicate: 50,
-        propose: 80,
-        ..HEALTHY
-    },
-    // Disks are lost while the leader changes often.
-    Conditions {
-        wipe: 5,
-        depose: 15,
-        reorder: 100,
-        snapshot: 10,
-        pass_time: 250,
-        tick_limit: 60,
-        ..HEALTHY
-    },
+    MIXED,
+    REORDERING,
+    CRASHES,
+    LAGGING_SERVERS,
+    MESSAGE_LOSS,
+    LEADER_CHANGES,
+    FIGURE_8,
+    STALE_MESSAGES,
+    LOST_DISKS,
+    LOST_DISKS_AND_LEADERS,
 ];
+
+/// A little of everything.
+const MIXED: Conditions = Conditions {
+    loss: 50,
+    duplicate: 50,
+    reorder: 200,
+    crash: 2,
+    partition: 2,
+    snapshot: 10,
+    propose: 60,
+    ..HEALTHY
+};
+
+/// Most messages arrive out of order.
+const REORDERING: Conditions =
+    Conditions { loss: 10, duplicate: 200, reorder: 700, snapshot: 20, propose: 80, ..HEALTHY };
+
+/// Servers crash often.
+const CRASHES: Conditions = Conditions {
+    loss: 20,
+    transfer: 5,
+    crash: 15,
+    reorder: 100,
+    snapshot: 10,
+    propose: 60,
+    tick_limit: 40,
+    ..HEALTHY
+};
+
+/// Partitioned servers fall behind the snapshots of the others.
+const LAGGING_SERVERS: Conditions = Conditions {
+    partition: 5,
+    duplicate: 20,
+    reorder: 50,
+    snapshot: 50,
+    propose: 100,
+    pass_time: 250,
+    ..HEALTHY
+};
+
+/// A quarter of the messages are lost.
+const MESSAGE_LOSS: Conditions = Conditions {
+    loss: 250,
+    duplicate: 150,
+    reorder: 300,
+    crash: 4,
+    snapshot: 5,
+    tick_limit: 25,
+    ..HEALTHY
+};
+
+/// The leader changes often under load.
+const LEADER_CHANGES: Conditions = Conditions {
+    partition: 4,
+    crash: 4,
+    transfer: 10,
+    duplicate: 50,
+    reorder: 100,
+    propose: 150,
+    tick_limit: 60,
+    ..HEALTHY
+};
+
+/// Leaders get a command only just before they are deposed, as in Figure 8.
+const FIGURE_8: Conditions =
+    Conditions { depose: 15, propose: 0, snapshot: 2, pass_time: 300, tick_limit: 60, ..HEALTHY };
+
+/// Messages of earlier leaders keep arriving.
+const STALE_MESSAGES: Conditions = Conditions {
+    depose: 10,
+    transfer: 5,
+    reorder: 700,
+    duplicate: 300,
+    propose: 20,
+    tick_limit: 80,
+    ..HEALTHY
+};
+
+/// Disks are lost among partitions and crashes.
+const LOST_DISKS: Conditions = Conditions {
+    wipe: 10,
+    partition: 4,
+    crash: 4,
+    reorder: 300,
+    duplicate: 50,
+    propose: 80,
+    ..HEALTHY
+};
+
+/// Disks are lost while the leader changes often.
+const LOST_DISKS_AND_LEADERS: Conditions = Conditions {
+    wipe: 5,
+    depose: 15,
+    reorder: 100,
+    snapshot: 10,
+    pass_time: 250,
+    tick_limit: 60,
+    ..HEALTHY
+};

@@ -33,12 +33,14 @@ pub struct Properties {
     pub truncated_logs: usize,
 }
 
+/// An entry as it first appeared in any log. All later copies must agree with it.
 struct SeenEntry {
     entry: Entry,
     /// The term of the entry before it.
     prev_term: Term,
 }
 
+/// An entry as the first server applied it.
 struct CommittedEntry {
     entry: Entry,
     /// The earliest term in which a server has known it to be committed.
@@ -47,6 +49,7 @@ struct CommittedEntry {
     digest: u64,
 }
 
+/// The entries after a leader's snapshot, and the term in which it leads.
 struct LeaderLog {
     term: Term,
     entries: BTreeMap<Index, Entry>,
@@ -77,8 +80,7 @@ impl Properties {
         let view = node.view();
         if let Some(before) = self.last_views.insert(node.id(), view) {
             check_nothing_decreased(&before, &view);
-            let old_length = before.last.index.distance_from(before.base.index);
-            if effects.save.log.is_some_and(|write| write.keep < old_length) {
+            if truncates_log(&before, effects) {
                 self.truncated_logs += 1;
             }
         }
@@ -117,7 +119,10 @@ impl Properties {
         let applied = &self.committed[..index.get() as usize];
         applied.last().map_or(0, |committed| committed.digest)
     }
+}
 
+/// The five properties.
+impl Properties {
     /// "Election Safety: at most one leader can be elected in a given term." (§5.2)
     fn check_election_safety(&mut self, node: &Node) {
         if node.is_leader() {
@@ -187,7 +192,7 @@ impl Properties {
 
         for index in effects.committed.into_iter().flatten() {
             let entry = node.entry(index).expect("a committed entry can be read");
-            let slot = index.get() as usize - 1;
+            let slot = index.get() as usize - 1; // log indexes count from 1
 
             // The first server to apply an index determines its entry for all others.
             if slot == self.committed.len() {
@@ -210,6 +215,7 @@ impl Properties {
         }
     }
 
+    /// Checks that a snapshot covers only committed entries, and holds the state that they produce.
     fn check_snapshot(&self, snapshot: &Snapshot) {
         let index = snapshot.last.index;
         assert!(index.get() <= self.committed.len() as u64, "a snapshot of the future: {index}");
@@ -239,7 +245,10 @@ impl Properties {
             );
         }
     }
+}
 
+/// The rules for persistent state, on which the five properties rest.
+impl Properties {
     /// Figure 2: "Updated on stable storage before responding to RPCs". The state that a message or
     /// an answer shows is on the server's disk. A server gives only one vote in each term, even
     /// after a restart.
@@ -286,6 +295,13 @@ impl Properties {
     }
 }
 
+/// Whether a step has removed entries from the end of the log that the server had `before` it.
+fn truncates_log(before: &View, effects: &Effects) -> bool {
+    let old_length = before.last.index.distance_from(before.base.index);
+    effects.save.log.is_some_and(|write| write.keep < old_length)
+}
+
+/// Checks the values that may only grow while a server runs.
 fn check_nothing_decreased(before: &View, now: &View) {
     assert!(now.term >= before.term, "a term falls: {before:?} to {now:?}");
     assert!(now.commit >= before.commit, "a commit index falls: {before:?} to {now:?}");

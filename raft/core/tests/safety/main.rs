@@ -18,4 +18,5 @@ mod figure3_properties;
 mod network;
 mod random;
 mod random_orders;
+mod server;
 mod world;

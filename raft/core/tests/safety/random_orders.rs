@@ -11,7 +11,8 @@ use raft_core::types::ServerId;
 
 use crate::conditions::FAULTY;
 use crate::random::PerMille;
-use crate::world::{CRASH_POINTS, World};
+use crate::server::CRASH_POINTS;
+use crate::world::World;
 
 /// Eight runs under each of the faulty conditions.
 const DEFAULT_SEEDS: u64 = 8 * FAULTY.len() as u64;

@@ -1,45 +1,29 @@
 //! One random run: a few consensus cores with their disks, the network between them, and a clock.
 //!
-//! Each step of the run draws an [`Action`]. Whenever that makes a core handle an event, the world
+//! Each step of the run takes one of the [`actions`]. Whenever that makes a core handle an event,
+//! the world
 //! acts as its driver: it saves, checks the safety properties, and sends the messages. A crash may
 //! interrupt this at any stage. A crashed server restarts immediately, so none is ever down.
 
-use raft_core::consensus::{
-    ChangeRejected, Config, Effects, Event, Member, MemberKind, Members, Node, Past, Save, Servers,
-};
+mod actions;
+
+use raft_core::consensus::{Config, Effects, Event, Node, Save, Servers};
 use raft_core::messages::{Reply, Request};
 use raft_core::timing::Time;
-use raft_core::types::{Command, Index, LogPosition, ServerId};
+use raft_core::types::{Index, ServerId};
 
-use crate::conditions::{Action, Conditions, HEALTHY};
+use crate::conditions::{Conditions, HEALTHY};
 use crate::disk::Disk;
 use crate::figure3_properties::Properties;
-use crate::network::{Content, Message, Network};
-use crate::random::{PerMille, Random};
-
-const HALF_THE_TIME: PerMille = 500;
+use crate::network::Network;
+use crate::random::Random;
+use crate::server::{CRASH_POINTS, CrashPoint, Server};
 
 /// Saves of snapshots are rare, so a crash in one is made this much more likely than in others.
 const SNAPSHOT_CRASH_FACTOR: usize = 20;
 
-/// The stage at which a crash interrupts the effects of a step.
-#[derive(Clone, Copy, PartialEq)]
-pub enum CrashPoint {
-    BeforeSaving,
-    BetweenSnapshotAndLog,
-    BeforeSending,
-}
-
-pub const CRASH_POINTS: [CrashPoint; 3] =
-    [CrashPoint::BeforeSaving, CrashPoint::BetweenSnapshotAndLog, CrashPoint::BeforeSending];
-
-struct Server {
-    node: Node,
-    disk: Disk,
-    /// The last index that this server's service has received.
-    delivered: Index,
-}
-
+/// The whole state of a run, which its seed determines. The public counters let a test check that
+/// its runs were eventful enough.
 pub struct World {
     seed: u64,
     steps_taken: usize,
@@ -106,19 +90,7 @@ impl World {
         self.conditions = conditions;
         for _ in 0..steps {
             self.steps_taken += 1;
-            let server = self.random_server();
-            match conditions.draw_action(&mut self.random) {
-                Action::Crash => self.restart(server),
-                Action::Wipe => self.maybe_wipe(server),
-                Action::Partition => self.network.repartition(&mut self.random),
-                Action::Depose => self.depose_leader(),
-                Action::Propose => self.propose(server),
-                Action::Transfer => self.transfer_leadership(),
-                Action::ChangeMembers => self.change_membership_of(server),
-                Action::Snapshot => self.take_snapshot(server),
-                Action::PassTime => self.pass_time(server),
-                Action::Deliver => self.deliver_next(),
-            }
+            self.take_random_action();
         }
     }
 
@@ -149,14 +121,6 @@ impl World {
         panic!("the group does not recover in fair conditions:\n{}", states.join("\n"));
     }
 
-    fn ids(&self) -> impl Iterator<Item = ServerId> + use<> {
-        (0..self.servers.len() as u32).map(ServerId::new)
-    }
-
-    fn random_server(&mut self) -> ServerId {
-        ServerId::new(self.random.below(self.servers.len()) as u32)
-    }
-
     fn node(&self, id: ServerId) -> &Node {
         &self.servers[id.get()].node
     }
@@ -173,160 +137,6 @@ impl World {
     /// Whether a server is a member according to the leader's log. Without a leader, all are.
     fn is_member(&self, id: ServerId) -> bool {
         self.leader().is_none_or(|leader| self.node(leader).members().all().contains(id))
-    }
-}
-
-/// The actions.
-impl World {
-    /// Crashes and restarts a server, which loses its memory but keeps its disk. Messages in flight
-    /// stay in flight, including answers to calls from before the crash.
-    fn restart(&mut self, id: ServerId) {
-        let Server { node, disk, delivered } = &mut self.servers[id.get()];
-        *node = Node::restore(*node.config(), disk.read(), self.now, &mut self.random)
-            .expect("a crash leaves a state that can be restored");
-        *delivered = node.applied();
-        self.properties.after_restart(node);
-    }
-
-    /// Crashes a server and erases its disk, if the group can survive that. Only one member at a
-    /// time may be without its disk, or entries would be lost.
-    fn maybe_wipe(&mut self, id: ServerId) {
-        // An uncommitted membership change may still be overwritten, so treat a server as a member
-        // if any log lists it.
-        let possible_members: Servers =
-            self.nodes().flat_map(|node| node.members().all().iter()).collect();
-        let all_are_intact =
-            possible_members.iter().all(|member| self.node(member).past() == Past::Member);
-        if !all_are_intact || !self.node(id).config().rules.recovery {
-            return;
-        }
-
-        self.lost_disks += 1;
-        self.servers[id.get()].disk = Disk::default();
-        self.properties.forget_votes_of(id);
-        self.restart(id);
-    }
-
-    /// Cuts the leader off, perhaps while it is replicating a last command, and connects all
-    /// others.
-    fn depose_leader(&mut self) {
-        /// So few messages arrive that the command often reaches only some of the followers.
-        const DELIVERY_LIMIT: usize = 8;
-        const ALSO_CRASHES: PerMille = 300;
-
-        let Some(leader) = self.leader() else { return };
-        if self.random.happens(HALF_THE_TIME) {
-            self.propose(leader);
-        }
-        for _ in 0..self.random.below(DELIVERY_LIMIT) {
-            self.deliver_next();
-        }
-
-        self.network.heal();
-        self.network.isolate(leader);
-        if self.random.happens(ALSO_CRASHES) {
-            self.restart(leader);
-        }
-    }
-
-    fn propose(&mut self, id: ServerId) {
-        self.commands_proposed += 1;
-        let command = Command::from(format!("command {}", self.commands_proposed).as_str());
-        self.handle_event(id, Event::Propose(command));
-    }
-
-    /// Asks the leader to transfer its leadership to a random server, or to one of its own choice.
-    fn transfer_leadership(&mut self) {
-        let Some(leader) = self.leader() else { return };
-        let target = self.random_server();
-        let names_target = self.random.happens(HALF_THE_TIME);
-        self.handle_event(leader, Event::TransferLeadership { to: names_target.then_some(target) });
-    }
-
-    /// Asks the leader to give a server a random kind of membership.
-    fn change_membership_of(&mut self, id: ServerId) {
-        let Some(leader) = self.leader() else { return };
-        let members = self.node(leader).members();
-        let kind =
-            self.random.choose(&[MemberKind::Voter, MemberKind::Learner, MemberKind::Removed]);
-
-        // In a group of two, a server cannot recover while the members change.
-        let min_voters = if self.conditions.wipe > 0 { 3 } else { 1 };
-        let was_voter = members.voters.contains(id);
-        if was_voter && members.voters.len() <= min_voters {
-            return;
-        }
-
-        let old_list: Vec<Member> = self.ids().map(|id| member(members, id)).collect();
-        let mut new_list = old_list.clone();
-        new_list[id.get()].kind = kind;
-        let changes_voters = was_voter != (kind == MemberKind::Voter);
-
-        match self.propose_members(leader, &new_list) {
-            Ok(_) if changes_voters => self.voter_changes += 1,
-            // Like the real driver, give the leader an entry of its own term for the next attempt.
-            Err(ChangeRejected::NothingCommitted) => {
-                let _ = self.propose_members(leader, &old_list);
-            }
-            Ok(_) | Err(_) => {}
-        }
-    }
-
-    fn propose_members(
-        &mut self,
-        leader: ServerId,
-        list: &[Member],
-    ) -> Result<LogPosition, ChangeRejected> {
-        let (effects, outcome) = self.servers[leader.get()].node.change_members(self.now, list);
-        self.carry_out(leader, None, effects);
-        outcome
-    }
-
-    /// Lets a service take a snapshot at some index that it has received, however old. Sometimes
-    /// the service is wrong and names an index that it has not received, which must be ignored.
-    fn take_snapshot(&mut self, id: ServerId) {
-        const SERVICE_IS_WRONG: PerMille = 100;
-        const MAX_ENTRIES_AHEAD: usize = 5;
-
-        let delivered = self.servers[id.get()].delivered;
-        let mut index = Index::ZERO + self.random.below(delivered.get() as usize + 1);
-        let mut data = self.properties.digest_at(index).to_le_bytes().to_vec();
-        if self.random.happens(SERVICE_IS_WRONG) {
-            index = delivered.next() + self.random.below(MAX_ENTRIES_AHEAD);
-            data = b"nonsense".to_vec();
-        }
-        self.handle_event(id, Event::SnapshotTaken { index, data: data.into(), checksum: 0 });
-    }
-
-    /// Advances the clock. Each server whose deadline has passed gets a tick. So does
-    /// `woken_early`, because a needless tick must be harmless.
-    fn pass_time(&mut self, woken_early: ServerId) {
-        self.now = self.now + self.random.below(self.conditions.tick_limit) as u64;
-        for id in self.ids() {
-            if id == woken_early || self.node(id).wake_at() <= self.now {
-                self.handle_event(id, Event::Tick);
-            }
-        }
-    }
-
-    fn deliver_next(&mut self) {
-        let Some(message) = self.network.take_next(&self.conditions, &mut self.random) else {
-            return;
-        };
-        let Message { caller, callee, sent, .. } = message;
-        match message.content {
-            Content::Request(request) => {
-                if let Some(reply) = self.handle_event(callee, Event::Request(request)) {
-                    self.network.send(Message { content: Content::Reply(reply), ..message });
-                }
-            }
-            Content::Reply(reply) => {
-                self.handle_event(caller, Event::Reply { from: callee, sent, reply });
-            }
-            Content::Failure => {
-                self.handle_event(caller, Event::Failed { from: callee, sent });
-            }
-        }
     }
 }
 
@@ -364,6 +174,16 @@ impl World {
         effects.reply
     }
 
+    /// Crashes and restarts a server, which loses its memory but keeps its disk. Messages in flight
+    /// stay in flight, including answers to calls from before the crash.
+    fn restart(&mut self, id: ServerId) {
+        let Server { node, disk, delivered } = &mut self.servers[id.get()];
+        *node = Node::restore(*node.config(), disk.read(), self.now, &mut self.random)
+            .expect("a crash leaves a state that can be restored");
+        *delivered = node.applied();
+        self.properties.after_restart(node);
+    }
+
     /// Decides whether a step with this save is interrupted, and where.
     fn draw_crash(&mut self, save: &Save) -> Option<CrashPoint> {
         let factor = if save.snapshot { SNAPSHOT_CRASH_FACTOR } else { 1 };
@@ -384,48 +204,6 @@ impl World {
             self.properties.after_commit(self.nodes());
         }
     }
-}
-
-impl Server {
-    /// Executes the writes of a save that come before the crash, or all if there is none.
-    fn save(&mut self, save: &Save, crash: Option<CrashPoint>) {
-        if crash == Some(CrashPoint::BeforeSaving) {
-            return;
-        }
-        self.disk.write_snapshot(&self.node, save);
-
-        if crash == Some(CrashPoint::BetweenSnapshotAndLog) {
-            return;
-        }
-        self.disk.write_header_and_log(&self.node, save);
-        self.disk.assert_matches(&self.node);
-    }
-
-    /// Checks that the service receives everything exactly once, and in order.
-    fn deliver_to_service(&mut self, effects: &Effects) {
-        if let Some(snapshot) = &effects.install {
-            assert!(snapshot.last.index > self.delivered, "a snapshot leads the service back");
-            self.delivered = snapshot.last.index;
-        }
-        if let Some(committed) = effects.committed {
-            let expected = self.delivered.next();
-            assert_eq!(committed.first, expected, "entries are handed out in order, each once");
-            self.delivered = committed.last;
-        }
-        assert_eq!(self.delivered, self.node.applied());
-    }
-}
-
-/// How a list of `members` describes the server `id`.
-fn member(members: Members, id: ServerId) -> Member {
-    let kind = if members.voters.contains(id) {
-        MemberKind::Voter
-    } else if members.learners.contains(id) {
-        MemberKind::Learner
-    } else {
-        MemberKind::Removed
-    };
-    Member { id, kind, address: String::new() }
 }
 
 /// One line about a server, for the report about a group that does not recover.

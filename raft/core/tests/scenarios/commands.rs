@@ -5,11 +5,13 @@
 //! the script. `README.md` describes each command.
 
 use goldenscript::{ArgumentConsumer, Command, Context, Runner};
-use raft_core::consensus::{Config, MemberKind, Members, Servers};
+use raft_core::consensus::MemberKind;
 use raft_core::types::ServerId;
 
-use crate::group::{Error, Group, InFlight, MessageId, Setup};
+use crate::group::network::{InFlight, MessageId};
+use crate::group::{Error, Group};
 use crate::server::SaveCrash;
+use crate::setup::take_setup;
 
 /// One script and the group that plays it. The group is empty until the command `group`.
 #[derive(Default)]
@@ -31,18 +33,12 @@ impl Runner for Script {
 /// The arguments of a command that have not been taken yet.
 pub type Args<'a> = ArgumentConsumer<'a>;
 
+/// Executes one command. It takes its arguments out of `args`, and the caller rejects any that
+/// remain.
 fn execute(group: &mut Group, name: &str, args: &mut Args<'_>) -> Result<(), Error> {
     match name {
         "group" => *group = Group::start(&take_setup(args)?)?,
-        "status" => {
-            let mut ids = take_all_servers(group, args)?;
-            if ids.is_empty() {
-                ids = group.ids().collect();
-            }
-            for id in ids {
-                group.print_status(id);
-            }
-        }
+        "status" => print_status(group, args)?,
 
         // Clocks and timers.
         "timeout" => group.time_out(take_server(group, args)?)?,
@@ -51,12 +47,7 @@ fn execute(group: &mut Group, name: &str, args: &mut Args<'_>) -> Result<(), Err
         "wait" => group.wait(take_number(args)?, take_optional_server(group, args)?),
 
         // Clients, services and operators.
-        "propose" => {
-            let id = take_server(group, args)?;
-            while let Some(command) = args.next_pos() {
-                group.propose(id, command)?;
-            }
-        }
+        "propose" => propose(group, args)?,
         "read" => group.read(take_server(group, args)?)?,
         "snapshot" => group.snapshot(take_server(group, args)?, take_number(args)?)?,
         "transfer" => {
@@ -65,41 +56,51 @@ fn execute(group: &mut Group, name: &str, args: &mut Args<'_>) -> Result<(), Err
         "add" => change_member(group, args, MemberKind::Learner)?,
         "promote" => change_member(group, args, MemberKind::Voter)?,
         "remove" => change_member(group, args, MemberKind::Removed)?,
-        "confirm" => {
-            let leader = take_server(group, args)?;
-            group.propose_members(leader, &group.member_list(leader)?)?;
-        }
+        "confirm" => confirm_members(group, args)?,
 
         // The network.
         "deliver" => deliver(group, args)?,
-        "lose" => {
-            for message in Selection::take(group, args)?.messages(group) {
-                group.lose(message)?;
-            }
-        }
-        "duplicate" => {
-            for message in Selection::take(group, args)?.messages(group) {
-                group.duplicate(message)?;
-            }
-        }
+        "lose" => lose(group, args)?,
+        "duplicate" => duplicate(group, args)?,
         "partition" => group.partition(take_all_servers(group, args)?),
         "heal" => group.heal(),
 
         // Crashes and disks.
         "crash" => group.crash(take_server(group, args)?),
-        "crash_in_save" => {
-            let id = take_server(group, args)?;
-            let crash = match args.take_key("entries") {
-                Some(count) => SaveCrash::TornWrite { entries: count.parse()? },
-                None => SaveCrash::BeforeLastWrite,
-            };
-            group.crash_in_save(id, crash);
-        }
+        "crash_in_save" => plan_crash(group, args)?,
         "wipe" => group.wipe(take_server(group, args)?)?,
         "restart" => group.restart(take_server(group, args)?)?,
 
         other => return Err(format!("there is no command {other}").into()),
     }
+    Ok(())
+}
+
+/// Prints a line for each named server, or for all if none is named.
+fn print_status(group: &mut Group, args: &mut Args<'_>) -> Result<(), Error> {
+    let mut ids = take_all_servers(group, args)?;
+    if ids.is_empty() {
+        ids = group.ids().collect();
+    }
+    for id in ids {
+        group.print_status(id);
+    }
+    Ok(())
+}
+
+/// Proposes each further argument as a command to the server in the first.
+fn propose(group: &mut Group, args: &mut Args<'_>) -> Result<(), Error> {
+    let id = take_server(group, args)?;
+    while let Some(command) = args.next_pos() {
+        group.propose(id, command)?;
+    }
+    Ok(())
+}
+
+/// Lets a leader propose its current members again, which gives it an entry of its own term.
+fn confirm_members(group: &mut Group, args: &mut Args<'_>) -> Result<(), Error> {
+    let leader = take_server(group, args)?;
+    group.propose_members(leader, &group.member_list(leader)?)?;
     Ok(())
 }
 
@@ -116,13 +117,40 @@ fn change_member(group: &mut Group, args: &mut Args<'_>, kind: MemberKind) -> Re
 /// Without arguments, delivers messages until none is left. With arguments, delivers the messages
 /// that are selected now, but none that they cause.
 fn deliver(group: &mut Group, args: &mut Args<'_>) -> Result<(), Error> {
-    let selection = Selection::take(group, args)?;
+    let selection = Selection::parse(group, args)?;
     if selection.is_unrestricted() {
         return group.deliver_all();
     }
     for message in selection.messages(group) {
         group.deliver(message)?;
     }
+    Ok(())
+}
+
+/// Drops the selected messages.
+pub fn lose(group: &mut Group, args: &mut Args<'_>) -> Result<(), Error> {
+    for message in Selection::parse(group, args)?.messages(group) {
+        group.lose(message)?;
+    }
+    Ok(())
+}
+
+/// Queues a second copy of each selected message.
+fn duplicate(group: &mut Group, args: &mut Args<'_>) -> Result<(), Error> {
+    for message in Selection::parse(group, args)?.messages(group) {
+        group.duplicate(message)?;
+    }
+    Ok(())
+}
+
+/// Plans a crash in a server's next save. With `entries=`, that many entries reach the disk.
+fn plan_crash(group: &mut Group, args: &mut Args<'_>) -> Result<(), Error> {
+    let id = take_server(group, args)?;
+    let crash = match args.take_key("entries") {
+        Some(count) => SaveCrash::TornWrite { entries: count.parse()? },
+        None => SaveCrash::BeforeLastWrite,
+    };
+    group.crash_in_save(id, crash);
     Ok(())
 }
 
@@ -134,7 +162,7 @@ struct Selection {
 }
 
 impl Selection {
-    fn take(group: &Group, args: &mut Args<'_>) -> Result<Selection, Error> {
+    fn parse(group: &Group, args: &mut Args<'_>) -> Result<Selection, Error> {
         let from = args.take_key("from").map(|name| group.id(name)).transpose()?;
         let to = args.take_key("to").map(|name| group.id(name)).transpose()?;
         let mut numbers = Vec::new();
@@ -165,61 +193,6 @@ impl Selection {
         let first_with = |number: &u64| on_link.iter().find(|message| message.number == *number);
         self.numbers.iter().filter_map(first_with).copied().collect()
     }
-}
-
-/// Parses the arguments of `group`, such as `3 S0="1 1 2" rules=all`.
-fn take_setup(args: &mut Args<'_>) -> Result<Setup, Error> {
-    let servers = u32::try_from(take_number(args)?)?;
-
-    let mut logs = Vec::new();
-    for id in 0..servers {
-        let terms = args.take_key(&format!("S{id}")).unwrap_or_default().split_whitespace();
-        logs.push(terms.map(str::parse).collect::<Result<Vec<u64>, _>>()?);
-    }
-
-    let mut config = take_rules(args, servers)?;
-    let slow_disks = match args.take_key("disks") {
-        None => false,
-        Some("slow") => true,
-        Some(other) => return Err(format!("disks can only be slow, not {other}").into()),
-    };
-    config.members = take_members(args, servers)?;
-    let declared_new = take_count(args, "declared")?.unwrap_or(0);
-
-    Ok(Setup { logs, config, declared_new, slow_disks })
-}
-
-/// The configuration with the paper's rules and those that `rules=` adds.
-fn take_rules(args: &mut Args<'_>, servers: u32) -> Result<Config, Error> {
-    let mut config = Config::paper(ServerId::new(0), servers);
-    for name in args.take_key("rules").unwrap_or_default().split_whitespace() {
-        match name {
-            "paper" => {}
-            "all" => config = Config::new(config.id, servers),
-            "pre-vote" => config.rules.pre_vote = true,
-            "check-quorum" => config.rules.check_quorum = true,
-            "recovery" => config.rules.recovery = true,
-            other => return Err(format!("there is no rule {other}").into()),
-        }
-    }
-    Ok(config)
-}
-
-/// The initial members, or `None` if they are fixed. With `voters=`, the remaining servers are not
-/// members. With `learners=`, which takes precedence, the last servers learn and all others vote.
-fn take_members(args: &mut Args<'_>, servers: u32) -> Result<Option<Members>, Error> {
-    let voter_count = take_count(args, "voters")?;
-    let Some(learner_count) = take_count(args, "learners")? else {
-        return Ok(voter_count.map(Members::first));
-    };
-
-    let first_learner = servers - learner_count;
-    let learners = (first_learner..servers).map(ServerId::new).collect();
-    Ok(Some(Members { voters: Servers::first(first_learner), learners }))
-}
-
-fn take_count(args: &mut Args<'_>, key: &str) -> Result<Option<u32>, Error> {
-    Ok(args.take_key(key).map(str::parse).transpose()?)
 }
 
 pub fn take_number(args: &mut Args<'_>) -> Result<u64, Error> {

@@ -12,6 +12,7 @@
 mod commands;
 mod group;
 mod server;
+mod setup;
 mod show;
 
 use std::collections::BTreeSet;

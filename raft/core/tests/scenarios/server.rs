@@ -23,6 +23,7 @@ pub enum SaveCrash {
     TornWrite { entries: usize },
 }
 
+/// A server across all its crashes and restarts.
 pub struct Server {
     pub config: Config,
     /// Whether the core follows the rules for slow disks. Saves take no time either way.
@@ -96,11 +97,7 @@ impl Server {
             let past = show::past_change(self.disk.past, node.past());
             descriptions.push(format!("{}, {vote}{past}", node.term()));
         }
-        self.disk.term = node.term();
-        self.disk.voted_for = node.voted_for();
-        self.disk.past = node.past();
-        self.disk.base = node.base();
-        self.disk.entries = node.entries().map(|(_, entry)| entry.clone()).collect();
+        self.write_header_and_log(node);
 
         if let Some(SaveCrash::TornWrite { entries }) = crash {
             self.disk.entries.truncate(entries);
@@ -109,5 +106,14 @@ impl Server {
             descriptions.push(format!("log {}", show::log(node)));
         }
         descriptions
+    }
+
+    /// The second write of a save. For simplicity it copies everything, whatever has changed.
+    fn write_header_and_log(&mut self, node: &Node) {
+        self.disk.term = node.term();
+        self.disk.voted_for = node.voted_for();
+        self.disk.past = node.past();
+        self.disk.base = node.base();
+        self.disk.entries = node.entries().map(|(_, entry)| entry.clone()).collect();
     }
 }

@@ -4,7 +4,9 @@
 //! The scripts record this text and the book's figures are drawn from it, so a change in the
 //! wording affects both. `3@T2` is the log position with index 3 and term 2.
 
-use raft_core::consensus::{Member, Members, Node, Outgoing, Past, RoleKind, Servers};
+use raft_core::consensus::{
+    Member, Members, Node, Outgoing, Past, ProposeRejected, RoleKind, Servers,
+};
 use raft_core::messages::{AppendEntriesArgs, AppendOutcome, Reply, Request, VoteKind};
 use raft_core::types::{Command, Index, LogPosition, ServerId};
 
@@ -28,6 +30,16 @@ pub fn past_change(before: Past, now: Past) -> &'static str {
         Past::Member if before != now => ", has known a leader",
         Past::Recovering if before != now => ", may have lost its disk",
         _ => "",
+    }
+}
+
+/// Why a server has not accepted a command. Only a leader gives a reason.
+pub fn rejection(reason: Option<ProposeRejected>) -> &'static str {
+    match reason {
+        None => "it does not lead",
+        Some(ProposeRejected::Overloaded) => "too much is not committed",
+        Some(ProposeRejected::Transferring) => "it is transferring its leadership",
+        Some(ProposeRejected::Reserved) => "it begins like a change of the members",
     }
 }
 

@@ -2,21 +2,20 @@
 //! `maintenance/figures.md` describes the commands that this file adds to those of the scenarios.
 //!
 //! A scenario prints every event, whereas a figure prints only *frames*, from which the book draws
-//! its pictures. A frame has a line for each server, each message in flight, and each client. In a
-//! message's line, `S0 -> S1` means that it will arrive, and `S0 -x S1` that it will be lost.
+//! its pictures. A frame has a line for each server, each message in flight, and each client.
 
-use std::collections::BTreeMap;
+mod frame;
+
 use std::path::Path;
 
 use goldenscript::{Command, Context, Runner};
-use raft_core::consensus::{Event, Node};
-use raft_core::messages::{AppendOutcome, Reply, Request};
 use raft_core::timing::Time;
 use raft_core::types::{Index, ServerId};
 
-use super::{Error, Group, InFlight};
-use crate::commands::{Args, Script, take_number, take_server};
-use crate::server::fixed_timeout;
+use self::frame::{Fate, describe_message};
+use crate::commands::{Args, Script, lose, take_number, take_server};
+use crate::group::network::InFlight;
+use crate::group::{Error, Group};
 use crate::show;
 
 #[test]
@@ -43,8 +42,9 @@ struct Figure {
     tracked: Option<ServerId>,
 }
 
-/// A client's call. Its handler replies with the result of whatever is applied at its index, which
-/// is the mistake that chapter 4 begins with.
+/// A client's write. The server replies with the result of whatever is applied at the write's
+/// index, even if another leader has put a different command there. This bug is deliberate: chapter
+/// 4 of the book begins by showing it.
 struct Put {
     client: String,
     server: ServerId,
@@ -61,22 +61,14 @@ enum PutStage {
     Answered,
 }
 
-/// What a frame says will become of a message.
-#[derive(Clone, Copy)]
-enum Fate {
-    Arrives,
-    Lost,
-}
-
 impl Runner for Figure {
     type Command = Command;
 
     fn run(&mut self, command: &Command, context: &Context) -> Result<String, Error> {
-        match command.name.as_str() {
-            "frame" => return self.end_frame(),
-            "drop" => self.drop_messages(command, context)?,
-            _ => self.execute(command, context)?,
+        if command.name == "frame" {
+            return self.end_frame();
         }
+        self.execute(command, context)?;
         Ok(String::new())
     }
 }
@@ -89,6 +81,7 @@ impl Figure {
         let args = &mut command.consume_args();
         match command.name.as_str() {
             "put" => self.puts.push(Put::parse(group, args)?),
+            "drop" => self.drop_messages(args)?,
             "track" => self.tracked = Some(take_server(group, args)?),
             "snapshot" => group.snapshot_store(take_server(group, args)?, take_number(args)?)?,
             "run" => group.run_clocks(take_number(args)?)?,
@@ -100,11 +93,9 @@ impl Figure {
     }
 
     /// Like the scenarios' `lose`, but remembers the messages for the next frame.
-    fn drop_messages(&mut self, command: &Command, context: &Context) -> Result<(), Error> {
+    fn drop_messages(&mut self, args: &mut Args<'_>) -> Result<(), Error> {
         let before = self.script.group.in_flight.clone();
-        let mut lose = command.clone();
-        "lose".clone_into(&mut lose.name);
-        self.script.run(&lose, context)?;
+        lose(&mut self.script.group, args)?;
 
         let remaining = &self.script.group.in_flight;
         let is_gone =
@@ -174,23 +165,7 @@ impl Put {
     }
 }
 
-fn describe_message(message: &InFlight, fate: Fate) -> String {
-    let InFlight { from, to, call, reply, .. } = message;
-    let mut text = reply.as_ref().map_or_else(|| show::request(call), show::reply);
-
-    // The reader no longer sees the request, so say what an acknowledgement covers.
-    if let (Request::Append(args), Some(Reply::Append(reply))) = (&call.request, reply)
-        && reply.outcome == AppendOutcome::Matched
-    {
-        text += &format!(" up to {}", args.prev.index + args.entries.len());
-    }
-
-    match fate {
-        Fate::Arrives => format!("{from} -> {to}: {text}"),
-        Fate::Lost => format!("{from} -x {to}: {text}"),
-    }
-}
-
+/// The commands that only figures need.
 impl Group {
     /// Takes a snapshot, which must be of the store that the figure shows for this server.
     fn snapshot_store(&mut self, id: ServerId, index: u64) -> Result<(), Error> {
@@ -206,7 +181,9 @@ impl Group {
             let Some(timeout) = args.take_key(&id.to_string()) else { continue };
             let server = self.server(id);
             server.election_timeout = timeout.parse()?;
-            // A server draws its first timeout as it starts.
+
+            // A server has drawn its first timeout when it started, so start it again to replace
+            // that.
             if server.now == Time::ZERO {
                 server.node = Some(server.node_from_disk()?);
             }
@@ -227,91 +204,4 @@ impl Group {
         }
         Ok(())
     }
-
-    fn fate_of(&self, message: &InFlight) -> Fate {
-        let receiver_is_down = self.node(message.to).is_err();
-        if receiver_is_down || self.are_partitioned(message.from, message.to) {
-            Fate::Lost
-        } else {
-            Fate::Arrives
-        }
-    }
-
-    /// A server's status, with a note for each further thing that a figure can show. A server that
-    /// is down is shown with the state on its disk.
-    fn describe_server(&self, id: ServerId) -> Result<String, Error> {
-        let server = &self.servers[id.get()];
-        let node = match &server.node {
-            Some(node) => node.clone(),
-            None => server.node_from_disk()?,
-        };
-
-        let mut line = show::status(&node);
-        if server.node.is_none() {
-            line += "; down";
-        } else if !node.is_leader() {
-            line += &format!("; timer {}", timeout_at(&node)?.since(server.now));
-        }
-        if self.cut_off.contains(&id) {
-            line += "; cut off";
-        }
-
-        // These notes appear only in figures whose commands are writes of the form `key=value`.
-        let commands: Vec<_> =
-            node.entries().map(|(_, entry)| show::command(&entry.command)).collect();
-        let in_memory = if server.node.is_some() { server.applied } else { Index::ZERO };
-        let notes = [
-            ("snapshot", self.store_after(node.base().index)),
-            ("commands", commands.join(" ")),
-            ("store", self.store_after(in_memory)),
-        ];
-        for (name, writes) in notes.iter().filter(|(_, writes)| writes.contains('=')) {
-            line += &format!("; {name} {writes}");
-        }
-        Ok(line)
-    }
-
-    /// The store that results from the commands up to this index that have the form `key=value`.
-    fn store_after(&self, index: Index) -> String {
-        let mut last_write_by_key = BTreeMap::new();
-        for (_, entry) in self.applied.range(..=index) {
-            let command = show::command(&entry.command);
-            if let Some((key, _value)) = command.split_once('=') {
-                last_write_by_key.insert(key.to_owned(), command);
-            }
-        }
-        Vec::from_iter(last_write_by_key.into_values()).join(" ")
-    }
-
-    /// The leader's `nextIndex` and `matchIndex` for a follower. The core raises the former when it
-    /// sends entries, and Figure 2 only when they are acknowledged. The book follows Figure 2.
-    fn describe_progress(&self, leader: ServerId, follower: ServerId) -> Option<String> {
-        let progress = self.node(leader).ok()?.progress(follower)?;
-        let first_in_flight =
-            self.in_flight.iter().find_map(|message| match &message.call.request {
-                Request::Append(args) if message.call.to == follower => {
-                    Some(args.prev.index.next())
-                }
-                _ => None,
-            });
-        let next = first_in_flight.unwrap_or(progress.next);
-        Some(format!("; next {next}; match {}", progress.matched))
-    }
-}
-
-/// When a follower or candidate will start an election if it hears nothing. A candidate also wakes
-/// up to repeat its requests, so we let a copy of it run until its term changes.
-fn timeout_at(node: &Node) -> Result<Time, Error> {
-    let mut copy = node.clone();
-    let election_max = node.config().timing.election_max;
-
-    // Each deadline is at least one tick after the last, which bounds the number of steps.
-    for _ in 0..election_max {
-        let due = copy.wake_at();
-        let _ = copy.step(due, Event::Tick, &mut fixed_timeout(election_max));
-        if copy.term() > node.term() {
-            return Ok(due);
-        }
-    }
-    Err(format!("{} starts no election", node.id()).into())
 }
