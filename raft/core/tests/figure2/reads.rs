@@ -248,19 +248,21 @@ fn a_single_server_confirms_at_once() {
     assert_eq!(round.confirmed, confirmed_up_to(1, index(2)));
 }
 
-/// Reads can alternate with writes, and a read that arrives after a commit sees the committed
-/// entry.
+/// The answer to a request with entries confirms a read, just as that to a heartbeat does.
 #[test]
 fn entries_confirm_as_well() {
     let mut leader = established_leader_of(3);
     let first = leader.step(Event::Read);
-    let after = leader.receive_success(first.call_to(S2));
-    assert_eq!(after.confirmed, confirmed_up_to(1, COMMITTED));
+    assert_eq!(first.confirmed, None);
 
+    // S2 never answers the round's heartbeat, but S1 acknowledges an entry that was sent later.
     let proposed = leader.propose("y");
-    leader.receive_success(proposed.call_to(S2));
+    assert_eq!(proposed.entry_terms_to(S1), [2]);
+    let effects = leader.receive_success(proposed.call_to(S1));
+    assert_eq!(effects.confirmed, confirmed_up_to(1, COMMITTED));
     assert_eq!(leader.node.commit(), index(4));
 
+    // A read that arrives after that commit must see the entry.
     let second = leader.step(Event::Read);
-    assert_eq!(leader.receive_success(second.call_to(S2)).confirmed, confirmed_up_to(2, index(4)));
+    assert_eq!(leader.receive_success(second.call_to(S1)).confirmed, confirmed_up_to(2, index(4)));
 }
