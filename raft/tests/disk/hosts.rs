@@ -40,7 +40,7 @@ pub fn start(host: &Host) -> Raft {
 /// if the group is stalled.
 pub fn try_commit(servers: &[Raft]) -> Option<usize> {
     const TIMEOUT_MS: u64 = 10_000;
-    pub const ATTEMPT_MS: u64 = 50;
+    const ATTEMPT_MS: u64 = 50;
 
     for _ in 0..TIMEOUT_MS / ATTEMPT_MS {
         let proposals: Vec<_> = servers.iter().map(|raft| raft.propose("x").ok()).collect();

@@ -1,9 +1,8 @@
 //! One random run: a few consensus cores with their disks, the network between them, and a clock.
 //!
 //! Each step of the run takes one of the [`actions`]. Whenever that makes a core handle an event,
-//! the world
-//! acts as its driver: it saves, checks the safety properties, and sends the messages. A crash may
-//! interrupt this at any stage. A crashed server restarts immediately, so none is ever down.
+//! the world acts as its driver: it saves, checks the safety properties, and sends the messages. A
+//! crash may interrupt this at any stage. A crashed server restarts at once, so none is ever down.
 
 mod actions;
 
