@@ -78,10 +78,12 @@ fn read_without_decoding(path: &Path) -> anyhow::Result<(String, Vec<u8>)> {
     );
     let length = file.len().saturating_sub(CHECKSUM_BYTES);
     let (content, checksum) = file.split_at(length);
-    ensure!(Sha256::digest(content)[..] == *checksum, "{name} is damaged or incomplete");
+    let is_intact = content.len() >= SECTOR_BYTES && Sha256::digest(content)[..] == *checksum;
+    ensure!(is_intact, "{name} is damaged or incomplete");
 
     let title = String::from_utf8_lossy(&content[..SECTOR_BYTES]).trim().to_owned();
     let store_bytes = store_length(&title)?;
+    ensure!(store_bytes <= content.len() - SECTOR_BYTES, "{name} is damaged or incomplete");
     file.truncate(SECTOR_BYTES + store_bytes);
     file.drain(..SECTOR_BYTES);
     Ok((title, file))
@@ -176,4 +178,28 @@ fn create_locked(path: &Path) -> anyhow::Result<File> {
 /// The context for the error of a file operation.
 pub(super) fn cannot(action: &str, path: &Path) -> String {
     format!("cannot {action} {}", path.display())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_is_too_short_is_damaged_even_if_its_checksum_is_correct() {
+        let folder = rig::Folder::new("short-backup");
+        let path = folder.0.join("backup");
+        let header = |store_bytes: usize| {
+            format!("{:SECTOR_BYTES$}", format!("{TITLE_PREFIX}{store_bytes} bytes"))
+        };
+
+        // Two files end within their header, and two lack the store that their title announces.
+        let contents =
+            [TITLE_PREFIX, &header(0)[..SECTOR_BYTES - 1], &header(1), &header(usize::MAX)];
+        for content in contents {
+            let checksum = Sha256::digest(content);
+            std::fs::write(&path, [content.as_bytes(), &checksum[..]].concat()).unwrap();
+            let error = read(&path).unwrap_err().to_string();
+            assert_eq!(error, format!("{} is damaged or incomplete", path.display()));
+        }
+    }
 }
