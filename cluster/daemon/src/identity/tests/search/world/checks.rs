@@ -23,7 +23,7 @@ impl World {
     }
 
     /// Checks that `machine` refuses server `from` if their histories conflict or their numbers in
-    /// Raft are supporters, and that a foreign cluster does it no harm.
+    /// Raft are equal, and that a foreign cluster does it no harm.
     pub(super) fn check_admission(&self, machine: &Machine, from: u32, decision: &Decision) {
         let stored = &machine.dir.stored;
         let other = &self.machine(from).dir;
