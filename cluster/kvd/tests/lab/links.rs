@@ -1,7 +1,8 @@
 //! Followers and backups on simulated links that are narrow or long.
 //!
 //! The servers run in the simulator, but talk through [`wire`] over simulated TCP, so bandwidth
-//! matters. The tests call their routers directly, without a front end.
+//! matters. The tests bypass the client protocols and call each server's [`Router`], which executes
+//! a transaction on the leader, and forwards it there from a follower.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -15,6 +16,17 @@ use labrt::{Node, Persister, sim};
 use rsm::Rsm;
 
 const SECOND: Duration = Duration::from_secs(1);
+
+/// Positions in the list of routers that [`simulate`] passes to a test.
+const LEADER: usize = 0;
+const FIRST_FOLLOWER: usize = 1;
+
+/// The time that a write takes in the tests that are not about disks.
+const INSTANT_SYNC: Duration = Duration::ZERO;
+
+/// The time that a packet takes within a region, and over the longest supported distance.
+const NEAR_DELAY: Duration = Duration::from_millis(20);
+const FAR_DELAY: Duration = Duration::from_millis(250);
 
 /// The slowest supported link, in bytes per second.
 const MIN_BANDWIDTH: usize = 1_000_000;
@@ -43,8 +55,9 @@ fn simulate<T: Send + 'static>(
         };
         let (mut routers, _endpoints): (Vec<_>, Vec<_>) = (1..=count).map(start).unzip();
 
-        // Wait until there is a leader, and the followers know it.
-        while put(&routers[0], 0, 0).is_err() {}
+        // An empty write succeeds once there is a leader. The followers know it a moment later.
+        let any_router = routers.first().unwrap();
+        while put(any_router, 0, 0).is_err() {}
         labrt::sleep(SECOND);
         routers.sort_by_key(|router| router.leader() != Leader::Me);
         test(&net, &routers)
@@ -55,14 +68,8 @@ fn simulate<T: Send + 'static>(
 /// Starts a server on the current node. It is reachable for as long as the endpoint is kept.
 fn serve(count: u8, id: u8, sync_time: Duration) -> (Router, wire::Endpoint) {
     let endpoint = wire::Endpoint::start(options(count, id.into())).unwrap();
-    let peers = endpoint.ends();
     let me = usize::from(id - 1);
-    let persister = Persister::default();
-    persister.set_write_time(sync_time);
-    let tuning = raft::Tuning::default();
-    let options = rsm::Options { peers, me, persister, max_raft_state: None, tuning };
-    let rsm = Rsm::start(options, Store::default()).unwrap();
-    rsm.raft().tolerate_slow_disks();
+    let rsm = start_store(endpoint.ends(), me, sync_time);
 
     let router = Router::new(rsm.clone(), me, Arc::default()).over(&endpoint);
     let backups = Backups::new(&router, "kvd").service();
@@ -70,6 +77,17 @@ fn serve(count: u8, id: u8, sync_time: Duration) -> (Router, wire::Endpoint) {
     endpoint.serve(services.fold(labrpc::Server::new(), labrpc::Server::add));
     endpoint.listen_on(Listener::bind(&[([10, 0, 0, id], 7001).into()]).unwrap()).unwrap();
     (router, endpoint)
+}
+
+/// Starts one replica of the store, which takes no snapshots.
+fn start_store(peers: Vec<labrpc::ClientEnd>, me: usize, sync_time: Duration) -> Rsm<Store> {
+    let persister = Persister::default();
+    persister.set_write_time(sync_time);
+    let tuning = raft::Tuning::default();
+    let options = rsm::Options { peers, me, persister, max_raft_state: None, tuning };
+    let rsm = Rsm::start(options, Store::default()).unwrap();
+    rsm.raft().tolerate_slow_disks();
+    rsm
 }
 
 /// Writes a value of this size, and waits for the outcome.
@@ -117,23 +135,30 @@ fn throughput(routers: &[Router], clients: usize, bytes: usize) -> usize {
 fn overloaded_followers_forward_what_a_narrow_link_carries() {
     // In both cases the clients offer 12 MB at a time, which would occupy a link for 12 s.
     for (servers, clients, bytes) in [(3, 120, 100_000), (5, 300, 40_000)] {
-        let rate = simulate(servers, Duration::ZERO, move |net, routers| {
-            net.set_delay(SECOND / 50..SECOND / 50);
+        let rate = simulate(servers, INSTANT_SYNC, move |net, routers| {
+            net.set_delay(NEAR_DELAY..NEAR_DELAY);
             net.set_bandwidth(Some(MIN_BANDWIDTH as u64));
-            throughput(&routers[1..], clients, bytes)
+            throughput(&routers[FIRST_FOLLOWER..], clients, bytes)
         });
-        assert!(rate >= MIN_BANDWIDTH * 55 / 100, "{rate} bytes a second in values of {bytes}");
+        let min_rate = MIN_BANDWIDTH * 55 / 100; // two thirds, less a margin
+        assert!(rate >= min_rate, "{rate} bytes a second in values of {bytes}");
     }
 }
 
 /// Many unanswered bytes need not mean that the link is narrow.
 #[test]
 fn slow_disks_hold_back_no_more_at_a_follower_than_at_the_leader() {
+    const SYNC_TIME: Duration = Duration::from_millis(500);
+    const CLIENTS: usize = 60;
+    const VALUE_BYTES: usize = 40_000;
+
     let throughput_at = |server| {
-        simulate(3, SECOND / 2, move |_, routers| throughput(&routers[server..=server], 60, 40_000))
+        simulate(3, SYNC_TIME, move |_, routers| {
+            throughput(&routers[server..=server], CLIENTS, VALUE_BYTES)
+        })
     };
-    let leader = throughput_at(0);
-    let follower = throughput_at(1);
+    let leader = throughput_at(LEADER);
+    let follower = throughput_at(FIRST_FOLLOWER);
     assert!(follower >= leader * 9 / 10, "{follower} bytes a second instead of {leader}");
 }
 
@@ -171,9 +196,9 @@ fn interrupt_backup(net: &SimNet, servers: u8, client: u8) {
 /// Each backup has two parts, and must not be replaced by another one between them.
 #[test]
 fn simultaneous_backups_take_turns() {
-    simulate(1, Duration::ZERO, |net, routers| {
-        fill_store(&routers[0]);
-        net.set_delay(SECOND / 4..SECOND / 4);
+    simulate(1, INSTANT_SYNC, |net, routers| {
+        fill_store(&routers[LEADER]);
+        net.set_delay(FAR_DELAY..FAR_DELAY);
         net.set_bandwidth(Some(MIN_BANDWIDTH as u64));
 
         let fetch = || labrt::spawn(|| backup::fetch_bytes(options(1, wire::CLIENT)).unwrap());
@@ -186,8 +211,8 @@ fn simultaneous_backups_take_turns() {
 /// The first backup is interrupted during its turn, and the others while they wait for theirs.
 #[test]
 fn interrupted_backups_delay_the_next_by_one_turn_at_most() {
-    simulate(1, Duration::ZERO, |net, routers| {
-        fill_and_slow_down(net, &routers[0]);
+    simulate(1, INSTANT_SYNC, |net, routers| {
+        fill_and_slow_down(net, &routers[LEADER]);
         for client in 1..=5 {
             interrupt_backup(net, 1, client);
         }
@@ -203,19 +228,21 @@ fn interrupted_backups_delay_the_next_by_one_turn_at_most() {
 
 #[test]
 fn the_wait_for_a_turn_does_not_use_up_the_search_for_a_leader() {
-    simulate(3, Duration::ZERO, |net, routers| {
-        fill_and_slow_down(net, &routers[0]);
+    simulate(3, INSTANT_SYNC, |net, routers| {
+        fill_and_slow_down(net, &routers[LEADER]);
         interrupt_backup(net, 3, 1);
         net.set_bandwidth(None);
 
+        // Two backups wait for their turn: one from a client, and one that a follower relays.
         let direct = labrt::spawn(|| backup::fetch_bytes(options(3, wire::CLIENT)));
-        let follower = Backups::new(&routers[1], "kvd");
+        let follower = Backups::new(&routers[FIRST_FOLLOWER], "kvd");
         let passed_on = labrt::spawn(move || follower.pass_on(|_, _| true));
         // This is longer than the search for a leader, which gives up after 10 s.
         labrt::sleep(TURN_TIMEOUT / 2);
         assert!(!direct.is_finished() && !passed_on.is_finished());
 
-        routers[0].rsm().kill();
+        // Both must still have time to find the next leader.
+        routers[LEADER].rsm().kill();
         direct.join().unwrap().unwrap();
         passed_on.join().unwrap().unwrap();
     });

@@ -1,7 +1,9 @@
 //! Slow disks, and more writes than they can take.
 //!
 //! A request must be executed or refused before its client gives up. The tests call the routers of
-//! three simulated servers directly, without a front end.
+//! three simulated servers directly, without a front end. A follower's [`Router`] forwards each
+//! request to the leader. [`Failure::Unavailable`] means that a request had no effect, whereas
+//! after [`Failure::Unknown`] it may have had one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,12 +23,18 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// After this time, both followers have heard from the leader.
 const TWO_HEARTBEATS: Duration = Duration::from_millis(200);
 
-/// Three servers, whose syncs take this long once they have a leader.
-fn start(
+/// How a test's servers differ from ordinary ones with instant disks and no snapshots.
+#[derive(Default)]
+struct Setup {
     tuning: raft::Tuning,
+    /// The duration of a sync, once there is a leader.
     sync_time: Duration,
+    /// The size of the log at which a server takes a snapshot.
     max_raft_state: Option<usize>,
-) -> (Cluster, Vec<Router>) {
+}
+
+/// Starts three servers, and waits until they have executed a write.
+fn start(Setup { tuning, sync_time, max_raft_state }: Setup) -> (Cluster, Vec<Router>) {
     let routers = Arc::new(Mutex::new(Vec::new()));
     let started = Arc::clone(&routers);
     let cluster = Cluster::new(ClusterOptions::new(3).tuning(tuning), move |setup| {
@@ -60,9 +68,19 @@ fn find_leader(routers: &[Router]) -> usize {
 fn execute(router: &Router, txn: Txn, deadline: Instant) -> Outcome {
     let (sender, outcome) = labrt::oneshot::channel();
     router.anywhere(txn, Box::new(move |outcome| _ = sender.send(outcome)));
-    outcome
-        .recv_timeout((deadline - labrt::now()).min(2 * TIMEOUT))
-        .unwrap_or(Err(Failure::Unknown))
+    // The deadline may be `NEVER`, but a lost reply must not hang the test.
+    let timeout = (deadline - labrt::now()).min(2 * TIMEOUT);
+    outcome.recv_timeout(timeout).unwrap_or(Err(Failure::Unknown))
+}
+
+/// Sends five writes and five reads in alternation, each of which must succeed.
+fn alternate_writes_and_reads(router: &Router, client: usize) {
+    let get = Txn::of(Op::Range(Range::one("k".into())));
+    for txn in [put(client), get].iter().cycle().take(10) {
+        labrt::sleep(Duration::from_millis(labrt::random_range(0..1000)));
+        let outcome = execute(router, txn.clone(), labrt::now() + TIMEOUT);
+        assert!(outcome.is_ok(), "{txn:?} gives {outcome:?}");
+    }
 }
 
 /// Without snapshots: a follower answers no heartbeat while it syncs one, so with such disks a
@@ -70,19 +88,13 @@ fn execute(router: &Router, txn: Txn, deadline: Instant) -> Outcome {
 #[test]
 fn requests_are_answered_when_a_sync_takes_a_second() {
     lab_test!(load::options(), || {
-        let (cluster, routers) = start(raft::Tuning::default(), Duration::from_secs(1), None);
+        let (cluster, routers) =
+            start(Setup { sync_time: Duration::from_secs(1), ..Setup::default() });
 
-        // Each server has four clients, which alternate between writes and reads.
+        // Each server has four clients.
         let spawn_client = |number: usize| {
             let router = routers[number % 3].clone();
-            tester::spawn(move || {
-                let get = Txn::of(Op::Range(Range::one("k".into())));
-                for txn in [put(number), get].iter().cycle().take(10) {
-                    labrt::sleep(Duration::from_millis(labrt::random_range(0..1000)));
-                    let outcome = execute(&router, txn.clone(), labrt::now() + TIMEOUT);
-                    assert!(outcome.is_ok(), "{txn:?} gives {outcome:?}");
-                }
-            })
+            tester::spawn(move || alternate_writes_and_reads(&router, number))
         };
         let clients: Vec<_> = (0..12).map(spawn_client).collect();
         for client in clients {
@@ -116,7 +128,8 @@ fn a_burst_on_slow_disks_is_executed_or_refused_before_clients_give_up() {
     lab_test!(load::options(), || {
         let tuning =
             raft::Tuning { max_uncommitted_entries: WRITES_PER_SYNC, ..raft::Tuning::default() };
-        let (cluster, routers) = start(tuning, Duration::from_millis(900), None);
+        let sync_time = Duration::from_millis(900);
+        let (cluster, routers) = start(Setup { tuning, sync_time, ..Setup::default() });
         labrt::sleep(TWO_HEARTBEATS);
 
         let revision =
@@ -128,11 +141,10 @@ fn a_burst_on_slow_disks_is_executed_or_refused_before_clients_give_up() {
         let executed = outcomes.iter().flatten().count();
         let refused =
             outcomes.iter().filter(|outcome| **outcome == Err(Failure::Unavailable)).count();
-        assert!(
-            executed >= WRITES_PER_SYNC && refused > 0 && executed + refused == BURST_WRITES,
-            "{outcomes:?}"
-        );
+        assert!(executed >= WRITES_PER_SYNC && refused > 0, "{outcomes:?}");
+        assert_eq!(executed + refused, BURST_WRITES, "{outcomes:?}");
 
+        // Each executed write raises the revision by one, even if that happens late.
         labrt::sleep(TIMEOUT);
         assert_eq!(revision() - before, executed as u64, "a refused write was executed");
         cluster.end();
@@ -143,7 +155,7 @@ fn a_burst_on_slow_disks_is_executed_or_refused_before_clients_give_up() {
 #[test]
 fn a_write_whose_reply_is_late_ends_before_clients_give_up() {
     lab_test!(load::options(), || {
-        let (cluster, routers) = start(raft::Tuning::default(), Duration::ZERO, None);
+        let (cluster, routers) = start(Setup::default());
         let leader = find_leader(&routers);
         labrt::sleep(TWO_HEARTBEATS);
         let follower = (leader + 1) % 3;
@@ -162,7 +174,7 @@ fn a_write_whose_reply_is_late_ends_before_clients_give_up() {
 #[test]
 fn a_leader_that_is_cut_off_gives_up_its_writes_early() {
     lab_test!(load::options(), || {
-        let (cluster, routers) = start(raft::Tuning::default(), Duration::ZERO, None);
+        let (cluster, routers) = start(Setup::default());
         let leader = find_leader(&routers);
         cluster.group(0).disconnect_all(leader);
 
@@ -177,7 +189,7 @@ fn a_leader_that_is_cut_off_gives_up_its_writes_early() {
 #[test]
 fn a_leader_that_hangs_does_not_keep_a_forwarded_write() {
     lab_test!(load::options(), || {
-        let (cluster, routers) = start(raft::Tuning::default(), Duration::ZERO, None);
+        let (cluster, routers) = start(Setup::default());
         let leader = find_leader(&routers);
         labrt::sleep(TWO_HEARTBEATS);
         let group = cluster.group(0);
@@ -201,19 +213,23 @@ fn the_store_keeps_answering_under_overload() {
     lab_test!(load::options(), || {
         // A short queue and slow syncs keep the capacity low, so that the load soon exceeds it.
         let tuning = raft::Tuning { max_uncommitted_entries: 2, ..raft::Tuning::default() };
-        let (cluster, routers) = start(tuning, Duration::from_millis(40), Some(MAX_RAFT_STATE));
-        load::rise_and_fall("kvd", &cluster.group(0), TIMEOUT, |number| {
-            let router = routers[number % 3].clone();
-            Box::new(move |deadline| {
-                loop {
-                    // Only a client without a deadline tries again.
-                    match execute(&router, put(number), deadline) {
-                        Err(Failure::Unavailable) if deadline == labrpc::NEVER => {}
-                        outcome => return outcome.is_ok(),
-                    }
-                }
-            })
+        let sync_time = Duration::from_millis(40);
+        let (cluster, routers) =
+            start(Setup { tuning, sync_time, max_raft_state: Some(MAX_RAFT_STATE) });
+        load::rise_and_fall("kvd", &cluster.group(0), TIMEOUT, |client| {
+            let router = routers[client % 3].clone();
+            Box::new(move |deadline| try_write(&router, client, deadline))
         });
         cluster.end();
     });
+}
+
+/// Returns whether a write succeeds. Only a client without a deadline repeats a refused one.
+fn try_write(router: &Router, client: usize, deadline: Instant) -> bool {
+    loop {
+        match execute(router, put(client), deadline) {
+            Err(Failure::Unavailable) if deadline == labrpc::NEVER => {}
+            outcome => return outcome.is_ok(),
+        }
+    }
 }

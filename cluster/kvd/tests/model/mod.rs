@@ -1,7 +1,8 @@
 //! A model of a correct store. It shares no code with the store.
 //!
-//! There are two checks. porcupine checks each key, and [`check_revisions`] checks all keys
-//! together, with the store's revision, which every answer contains.
+//! A key's *version* counts the writes of that key, and the store's *revision* grows with every
+//! write of any key. The linearizability checker porcupine checks each key against [`StoreModel`].
+//! [`check_revisions`] checks all keys together, by the revision that every answer contains.
 
 use std::borrow::Cow;
 
@@ -31,10 +32,11 @@ pub struct Output {
     pub revision: u64,
 }
 
-/// One key: its value, and its number of writes.
+/// The rules for a single key, since porcupine checks each key on its own.
 pub struct StoreModel;
 
 impl Model for StoreModel {
+    /// The key's value and version, as in [`Output::found`]. At version 0, the key does not exist.
     type State = (String, u64);
     type Input = Input;
     type Output = Output;
@@ -83,17 +85,16 @@ impl Model for StoreModel {
 /// Checks that an operation which began after another one had returned has at least that revision,
 /// or a later one if it wrote. Returns the first contradiction.
 pub fn check_revisions(history: &[Operation<Input, Output>]) -> Result<(), String> {
-    let returned = history.iter().filter_map(|op| Some((op.return_time()?, op)));
-    let mut returned: Vec<_> = returned.collect();
-    returned.sort_by_key(|(time, _)| *time);
-    let mut called: Vec<&Operation<Input, Output>> = returned.iter().map(|(_, op)| *op).collect();
-    called.sort_by_key(|op| op.call);
+    let mut by_return: Vec<_> = history.iter().filter(|op| op.return_time().is_some()).collect();
+    by_return.sort_by_key(|op| op.return_time());
+    let mut by_call = by_return.clone();
+    by_call.sort_by_key(|op| op.call);
 
     // Go through the calls in order, and track the highest revision returned before each.
-    let mut returns = returned.into_iter().peekable();
+    let mut by_return = by_return.into_iter().peekable();
     let mut seen = 0;
-    for op in called {
-        while let Some((_, earlier)) = returns.next_if(|(time, _)| *time < op.call) {
+    for op in by_call {
+        while let Some(earlier) = by_return.next_if(|other| other.return_time() < Some(op.call)) {
             seen = seen.max(earlier.output().map_or(0, |output| output.revision));
         }
 
@@ -128,8 +129,12 @@ fn the_checks_reject_wrong_histories() {
         check_operations(&StoreModel, history, &Options::default()).unwrap().verdict()
     };
 
-    assert_eq!(verdict(&[put.clone(), get(Some(("a", 1)), 2)]), Verdict::Ok);
-    assert_eq!(verdict(&[put.clone(), get(None, 2)]), Verdict::Illegal, "a stale read");
-    assert_eq!(check_revisions(&[put.clone(), get(Some(("a", 1)), 2)]), Ok(()));
-    assert!(check_revisions(&[put, get(None, 1)]).is_err(), "a stale revision");
+    let correct = [put.clone(), get(Some(("a", 1)), 2)];
+    assert_eq!(verdict(&correct), Verdict::Ok);
+    assert_eq!(check_revisions(&correct), Ok(()));
+
+    let stale_read = [put.clone(), get(None, 2)];
+    assert_eq!(verdict(&stale_read), Verdict::Illegal, "a stale read");
+    let stale_revision = [put, get(None, 1)];
+    assert!(check_revisions(&stale_revision).is_err(), "a stale revision");
 }

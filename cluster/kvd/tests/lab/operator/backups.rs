@@ -3,6 +3,7 @@
 //! A restore begins a new cluster, with new clients and a new history. Each of its counters must be
 //! at least what was acknowledged before the backup, and at most what clients have attempted. A
 //! machine is named by its `index` in [`World::machines`], and [`breach`] fails the run.
+//! [`SimFolder::after_kill`] serves to copy a directory with all its contents.
 
 use std::path::Path;
 use std::time::Duration;
@@ -54,10 +55,10 @@ impl World {
             let servers = self.addresses();
             let program = self.program;
             let dir = SimFolder::new();
-            let filled = dir.clone();
+            let target = dir.clone();
             let job = self.command(move || {
-                let keep = |bytes| filled.put(BACKUP_FILE, bytes);
-                Exit::of(program.back_up(servers).map(keep).map(|()| String::new()), EXIT_FAILURE)
+                let saved = program.back_up(servers).map(|bytes| target.put(BACKUP_FILE, bytes));
+                Exit::of(saved.map(|()| String::new()), EXIT_FAILURE)
             });
             if self.await_success(&job, "kvd backup") {
                 return dir;
@@ -69,16 +70,10 @@ impl World {
     pub fn run_restore(&mut self, index: usize, backup: &Backup) {
         self.machines[index].dir = empty_volume(self.machines[index].id);
         loop {
-            let node = self.node_of(index);
-            let program = self.program;
-            backup.dir.after_kill().mount(&node, BACKUP);
-            let options = self.machines[index].options();
-            let host = self.machines[index].host;
-            let from =
-                if backup.is_file { Path::new(BACKUP).join(BACKUP_FILE) } else { BACKUP.into() };
-            let job = Job::start(node, &self.net, host, move || program.restore(&from, &options));
+            let job = self.start_restore_command(index, backup);
             let has_succeeded = self.await_success(&job, "restore");
 
+            // Keep only what the command has synced.
             let machine = &mut self.machines[index];
             machine.dir = machine.dir.after_power_cut();
             // The command may have been interrupted after its last write, when the restore was
@@ -91,31 +86,50 @@ impl World {
         }
     }
 
+    /// Mounts a copy of the backup on a machine, and starts `restore` there.
+    fn start_restore_command(&mut self, index: usize, backup: &Backup) -> Job<Exit> {
+        let node = self.node_of(index);
+        backup.dir.after_kill().mount(&node, BACKUP);
+        let path = if backup.is_file { Path::new(BACKUP).join(BACKUP_FILE) } else { BACKUP.into() };
+
+        let program = self.program;
+        let machine = &self.machines[index];
+        let options = machine.options();
+        Job::start(node, &self.net, machine.host, move || program.restore(&path, &options))
+    }
+
     /// "Back up", and "Restore" a little later. A lost machine boots afterwards.
     pub fn restore(&mut self, step: &Step, from_file: bool, lost: Lost) {
         let index = self.choose(step.who);
         let backup = self.back_up(self.choose(Who::Nth(1)), from_file);
         self.pass_time(Duration::from_millis(random_range(0..2_000)));
 
-        let is_lost = lost != Lost::None && self.members().len() >= MIN_FAULT_TOLERANT;
-        if is_lost {
-            self.switch_off(index);
-            self.machines[index].is_member = false;
-            self.machines[index].correct_since = None;
-            if lost == Lost::Replaced {
-                let new = self.add_machine(self.machines[index].id);
-                self.machines[new].is_member = true;
-            }
+        if lost == Lost::None || self.members().len() < MIN_FAULT_TOLERANT {
+            return self.restore_all(&backup);
         }
+        self.lose_machine(index, lost);
         self.restore_all(&backup);
+        self.boot_lost_machine(index);
+    }
 
-        if is_lost {
-            self.note("the lost machine boots");
-            self.start(index);
-            self.pass_time(Duration::from_secs(4));
-            self.must_serve("while a machine from before the restore is running");
-            self.stop(index);
+    /// Takes a machine out of the cluster before a restore, and replaces it if `lost` says so.
+    fn lose_machine(&mut self, index: usize, lost: Lost) {
+        self.switch_off(index);
+        self.machines[index].is_member = false;
+        self.machines[index].correct_since = None;
+        if lost == Lost::Replaced {
+            let new = self.add_machine(self.machines[index].id);
+            self.machines[new].is_member = true;
         }
+    }
+
+    /// Runs a server of the old cluster for a while, which must not disturb the restored one.
+    fn boot_lost_machine(&mut self, index: usize) {
+        self.note("the lost machine boots");
+        self.start(index);
+        self.pass_time(Duration::from_secs(4)); // until it has met the others
+        self.must_serve("while a machine from before the restore is running");
+        self.stop(index);
     }
 
     /// Restores all servers from the data directory of machine `index`, which is the remedy if most
@@ -135,30 +149,36 @@ impl World {
         self.end_clients();
         let members = self.members();
         self.retire_cluster(&members);
-
-        let listed = self.addresses();
-        // A rough operator gives `--cluster` to `restore` only, and leaves `join` in the files.
-        let keeps_join = |index: &usize| self.is_rough && self.machines[*index].joins;
-        let joining: Vec<usize> = members.iter().copied().filter(keeps_join).collect();
-        for index in &members {
-            self.machines[*index].set_cluster(listed.clone());
-            self.run_restore(*index, backup);
-        }
-
-        self.inspector.begin_cluster();
-        self.founders = None;
-        self.pending_advice = Vec::new();
-        self.start_as_cluster(&members);
-        for index in joining {
-            self.machines[index].joins = true;
-        }
-        self.board.lock().outdated.clear(); // former members might answer for the old cluster
-        self.settle();
+        self.start_restored_cluster(&members, backup);
 
         let counts = self.read_counts();
         self.check_restored_counts(backup, counts);
         self.board.lock().restart_at(counts);
         self.start_clients();
+    }
+
+    /// Runs `restore` on the stopped `members`, starts them, and waits until they are ready.
+    fn start_restored_cluster(&mut self, members: &[usize], backup: &Backup) {
+        let listed = self.addresses();
+        // A rough operator gives `--cluster` to `restore` only, and leaves `join` in the files.
+        let keeps_join = |index: &usize| self.is_rough && self.machines[*index].joins;
+        let joining: Vec<usize> = members.iter().copied().filter(keeps_join).collect();
+        for &index in members {
+            self.machines[index].set_cluster(listed.clone());
+            self.run_restore(index, backup);
+        }
+
+        // Forget what was known about the old cluster.
+        self.inspector.begin_cluster();
+        self.founders = None;
+        self.pending_advice.clear();
+
+        self.start_as_cluster(members);
+        for index in joining {
+            self.machines[index].joins = true;
+        }
+        self.board.lock().outdated.clear(); // former members might answer for the old cluster
+        self.settle();
     }
 
     /// Stops the members, and keeps copies of their directories for use in later mistakes. From now
@@ -177,8 +197,9 @@ impl World {
 
     fn check_restored_counts(&self, backup: &Backup, counts: Counts) {
         let max_counts = self.board.lock().attempted;
-        if (0..KEYS).any(|key| !(backup.min_counts[key]..=max_counts[key]).contains(&counts[key])) {
-            let min_counts = backup.min_counts;
+        let min_counts = backup.min_counts;
+        let is_possible = |key: usize| (min_counts[key]..=max_counts[key]).contains(&counts[key]);
+        if !(0..KEYS).all(is_possible) {
             let detail = format!(
                 "the restored counters are {counts:?}, but the backup had at least \
                  {min_counts:?}, and the recorded writes allow at most {max_counts:?}"

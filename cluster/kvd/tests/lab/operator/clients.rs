@@ -7,6 +7,9 @@
 //! The services tally and jobs have no conditional write, so an unanswered attempt may increment
 //! the counter too. For them, the checks are weaker: a counter must never decrease, and never
 //! exceed the number of attempts.
+//!
+//! A request passes through three layers: [`Clients`] records it in the history, a [`Caller`]
+//! repeats it until it is answered, and a [`Client`] makes each attempt in the program's protocol.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -209,7 +212,8 @@ impl Caller {
                 (board.addresses_in(self.list), board.fork_epoch)
             };
 
-            if let Some(count) = self.connect_to(servers).attempt(request)
+            let answer = self.connect_to(servers).attempt(request);
+            if let Some(count) = answer
                 && !fork_epoch.may_have_forked()
                 && self.board.lock().fork_epoch == fork_epoch
             {
@@ -295,24 +299,30 @@ impl Clients {
 
     /// Makes a call, adds it to the history, and checks whether its answer is plausible.
     fn record(&self, client_id: i64, caller: &mut Caller, request: Request) {
-        let answer =
-            self.history.record(client_id, request, |request| Ok::<_, ()>(caller.call(request)));
-        let attempted = self.board.lock().attempted[request.key()];
-        match (request, answer) {
-            (_, Ok(count)) if count > attempted => {
-                let detail = format!(
-                    "{request:?} returned {count} after only {attempted} attempts to write"
-                );
-                labrt::sim::breach("exactly once", &detail);
-            }
-            (Request::Raise { key, to }, Ok(count)) if count >= to => {
+        let call = |request| Ok::<_, ()>(caller.call(request));
+        let answer = self.history.record(client_id, request, call);
+        let count = answer.expect("a caller retries until it has an answer");
+        self.check_is_within_attempts(request, count);
+
+        match request {
+            Request::Raise { key, to } if count >= to => {
                 let acknowledged = &mut self.board.lock().acknowledged[key];
                 *acknowledged = count.max(*acknowledged);
             }
-            (Request::Read { key }, Ok(count)) if count >= self.lowest_readable(key) => {}
+            Request::Read { key } if count >= self.lowest_readable(key) => {}
             // The history is probably not linearizable. Check it now, because the first wrong
             // answer is the most informative.
             _ => self.history.check(),
+        }
+    }
+
+    /// A count above the number of attempts to write proves that one of them was executed twice.
+    fn check_is_within_attempts(&self, request: Request, count: u64) {
+        let attempted = self.board.lock().attempted[request.key()];
+        if count > attempted {
+            let detail =
+                format!("{request:?} returned {count} after only {attempted} attempts to write");
+            labrt::sim::breach("exactly once", &detail);
         }
     }
 

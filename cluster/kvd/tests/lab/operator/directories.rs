@@ -1,7 +1,9 @@
 //! Data directories that are mounted over, unmounted, deleted or cleaned up under running servers.
 //!
 //! Such a server is *displaced*, and must exit without touching what is now at its path. A machine
-//! is named by its `index` in [`World::machines`], and [`breach`] fails the run.
+//! is named by its `index` in [`World::machines`], and [`breach`] fails the run. Setting a
+//! machine's `correct_since` to `None` marks its directory as wrong, which permits its server to
+//! exit.
 
 use std::path::Path;
 use std::time::Duration;
@@ -22,12 +24,24 @@ const EXIT_LIMIT: Duration = Duration::from_secs(3);
 /// A server writes a deleted `identity.json` again within this time.
 const IDENTITY_SAVED: Duration = Duration::from_secs(2);
 
+/// The name of the rule that this file checks, as a failure's report shows it.
 const RULE: &str = "a displaced server exits";
 
 /// The names and contents of the files.
 fn contents(dir: &SimFolder) -> Vec<(String, Option<Vec<u8>>)> {
     let names = dir.list().expect("no fault is planned");
     names.into_iter().map(|name| (name.clone(), dir.read(&name))).collect()
+}
+
+/// Imitates a cleanup job, which spares only the newest log file and files that are being written.
+fn delete_old_files(dir: &SimFolder) {
+    let names = dir.list().expect("no fault is planned");
+    let newest_log = names.iter().rfind(|name| name.starts_with("log-"));
+    for name in &names {
+        if Some(name) != newest_log && !name.ends_with("tmp") {
+            let _ = dir.remove(name); // the server may have been quicker
+        }
+    }
 }
 
 impl World {
@@ -37,20 +51,23 @@ impl World {
     pub fn swap_directory(&mut self, index: usize, dir: SimFolder) -> SimFolder {
         let running = if self.is_rough { self.holder_of_directory(index) } else { None };
         match running {
-            Some(node) => {
-                let before = contents(&dir);
-                dir.mount(&node, DATA);
-                self.await_exit(index, &node);
-                if contents(&dir) != before {
-                    let name = &self.machines[index].name;
-                    breach(RULE, &format!("{name} has changed a volume that it never opened"));
-                }
-            }
+            Some(node) => self.mount_under_running_server(index, &node, &dir),
             None => self.stop(index),
         }
 
         self.machines[index].correct_since = None;
         std::mem::replace(&mut self.machines[index].dir, dir)
+    }
+
+    /// Mounts `volume` over the directory of the process `node`, which must exit and not touch it.
+    fn mount_under_running_server(&mut self, index: usize, node: &Node, volume: &SimFolder) {
+        let before = contents(volume);
+        volume.mount(node, DATA);
+        self.await_exit(index, node);
+        if contents(volume) != before {
+            let name = &self.machines[index].name;
+            breach(RULE, &format!("{name} has changed a volume that it never opened"));
+        }
     }
 
     /// Takes a directory away from a running server, and repairs the damage after `lasts`.
@@ -92,10 +109,9 @@ impl World {
         let code = self.await_exit(index, &node);
         if code != Some(EXIT_MISMATCH) {
             let name = &self.machines[index].name;
-            breach(
-                RULE,
-                &format!("{name} lost its data, but exited with code {code:?} instead of 2"),
-            );
+            let detail =
+                format!("{name} lost its data, but exited with code {code:?} instead of 2");
+            breach(RULE, &detail);
         }
 
         // An unmounted volume still has the server's data.
@@ -108,13 +124,7 @@ impl World {
     pub fn clean_up(&mut self) {
         self.settle();
         for index in self.members() {
-            let dir = self.machines[index].dir.clone();
-            let mut names = dir.list().expect("no fault is planned");
-            let newest = names.iter().rfind(|name| name.starts_with("log-")).cloned();
-            names.retain(|name| Some(name) != newest.as_ref() && !name.ends_with("tmp"));
-            for name in names {
-                let _ = dir.remove(&name); // the server may have been quicker
-            }
+            delete_old_files(&self.machines[index].dir);
         }
 
         self.pass_time(IDENTITY_SAVED);
@@ -137,22 +147,17 @@ impl World {
     fn await_exit(&mut self, index: usize, node: &Node) -> Option<u8> {
         self.machines[index].correct_since = None;
         let deadline = labrt::now() + EXIT_LIMIT;
-        while self.machines[index]
-            .running
-            .as_ref()
-            .is_some_and(|running| running.job.node.id() == node.id())
-        {
+        while self.machines[index].running_node().map(Node::id) == Some(node.id()) {
             if labrt::now() > deadline {
                 let name = &self.machines[index].name;
-                breach(
-                    RULE,
-                    &format!("{name} keeps running although {DATA} is no longer its directory"),
-                );
+                let detail =
+                    format!("{name} keeps running although {DATA} is no longer its directory");
+                breach(RULE, &detail);
             }
             self.pass_time(Duration::from_millis(50));
         }
 
         self.machines[index].starts_at = None;
-        self.machines[index].exit.as_ref().map(|exit| exit.code)
+        self.machines[index].exit_code()
     }
 }

@@ -15,7 +15,10 @@ use raftcheck::{Checker, GroupId};
 /// An upper bound for the server numbers that Raft assigns in one cluster during a run.
 const MAX_SERVER_NUMBERS: usize = 32;
 
-/// Clones are handles to the same inspector. Nodes are named by their ids.
+/// The result of [`Node::id`], which identifies a process.
+pub type NodeId = u64;
+
+/// Collects what the servers of a run reveal. Clones are handles to the same inspector.
 #[derive(Clone, Default)]
 pub struct Inspector {
     seen: Arc<Mutex<Seen>>,
@@ -27,13 +30,13 @@ struct Seen {
     group: Option<GroupId>,
     /// The cluster of each process that may take part in one. Processes with a wrong data directory
     /// are not listed.
-    groups: BTreeMap<u64, GroupId>,
+    groups: BTreeMap<NodeId, GroupId>,
     /// The number that each process has inside Raft.
-    numbers: BTreeMap<u64, usize>,
+    numbers: BTreeMap<NodeId, usize>,
     /// The last process that has taken a step as a leader.
-    leader: Option<u64>,
+    leader: Option<NodeId>,
     /// The advice for the operator that processes have logged, and that has not been taken yet.
-    advice: Vec<(u64, Advice)>,
+    advice: Vec<(NodeId, Advice)>,
 }
 
 impl Inspector {
@@ -47,19 +50,22 @@ impl Inspector {
             for_advice.seen.lock().advice.push((node, advice.clone()));
         });
 
-        // This runs whenever a Raft starts. `home` is its process, and `node` its state.
         let for_raft = inspector.clone();
         observer::register(move |start| {
-            let mut seen = for_raft.seen.lock();
-            let number = start.node.id().get();
-            seen.numbers.insert(start.home.id(), number);
-            match seen.groups.get(&start.home.id()) {
-                Some(group) => checker().assign(start.home, *group, number),
-                None => checker().ignore(start.home),
-            }
+            for_raft.register_raft(start.home, start.node.id().get());
             Box::new(for_raft.clone())
         });
         inspector
+    }
+
+    /// Records that a Raft with this number starts in `process`, and tells raftcheck its cluster.
+    fn register_raft(&self, process: &Node, number: usize) {
+        let mut seen = self.seen.lock();
+        seen.numbers.insert(process.id(), number);
+        match seen.groups.get(&process.id()) {
+            Some(group) => checker().assign(process, *group, number),
+            None => checker().ignore(process),
+        }
     }
 
     /// Call this when a cluster is bootstrapped or restored.
@@ -68,7 +74,7 @@ impl Inspector {
     }
 
     /// Records that the Raft which starts on `node` belongs to the current cluster.
-    pub fn expect(&self, node: &Node) {
+    pub fn add_to_cluster(&self, node: &Node) {
         let mut seen = self.seen.lock();
         let group = seen.group.expect("a cluster was bootstrapped");
         seen.groups.insert(node.id(), group);
@@ -85,7 +91,7 @@ impl Inspector {
     }
 
     /// The advice since the last call, with the node that gave it.
-    pub fn take_advice(&self) -> Vec<(u64, Advice)> {
+    pub fn take_advice(&self) -> Vec<(NodeId, Advice)> {
         std::mem::take(&mut self.seen.lock().advice)
     }
 }

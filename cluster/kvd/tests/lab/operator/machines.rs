@@ -100,11 +100,15 @@ pub struct Machine {
     /// The last byte of its IP address.
     pub host: u8,
     pub port: u16,
+
     /// The servers in `--join` if it `joins`, otherwise those in `--cluster`.
     pub listed: Addresses,
+    /// Whether the server has `--join` in place of `--cluster`, and so never bootstraps a cluster.
     pub joins: bool,
     /// Whether `--listen` names the machine's own address, as in a container.
     pub listens: bool,
+
+    /// The volume that is currently mounted as the data directory.
     pub dir: SimFolder,
     /// Since when the machine has had the correct data directory for this server of the current
     /// cluster, which includes an empty one that is yet to recover. `None` while it has a wrong
@@ -114,15 +118,18 @@ pub struct Machine {
     pub aside: Option<SimFolder>,
     /// Whether the operator regards it as a member of the current cluster.
     pub is_member: bool,
+
+    /// The server's process. After an exit, it stays here until [`Machine::reap`] notices.
     pub running: Option<ServerProcess>,
     /// When systemd starts the server next.
     pub starts_at: Option<Instant>,
     /// The result of the last process, if it exited by itself.
     pub exit: Option<Exit>,
     /// When a process last exited by itself. Unlike `exit`, this survives the restart.
-    pub exited_at: Option<labrt::Instant>,
+    pub exited_at: Option<Instant>,
 }
 
+/// Addresses and options.
 impl Machine {
     /// A machine with an empty data directory, whose server is not a member yet.
     pub fn new(id: u32, host: u8, is_first_with_id: bool) -> Machine {
@@ -145,6 +152,8 @@ impl Machine {
             exit: None,
             exited_at: None,
         };
+
+        // Announce the machine to the timeline, which numbers its servers from 0.
         let member = Member::Server { group: 0, server: u64::from(host) - 1 };
         events::emit(|| Event::Member { node: machine.name.clone(), member });
         machine
@@ -154,6 +163,12 @@ impl Machine {
         SocketAddr::new(ip(self.host), self.port).to_string()
     }
 
+    /// The server as the command `member` names it: `ID=ADDRESS`.
+    pub fn member_entry(&self) -> String {
+        format!("{}={}", self.id, self.address())
+    }
+
+    /// The address at which the server answers `/readyz`.
     pub fn metrics(&self) -> SocketAddr {
         SocketAddr::new(ip(self.host), METRICS_PORT)
     }
@@ -178,6 +193,18 @@ impl Machine {
         let listen =
             if self.listens { format!("--listen {}", self.address()) } else { String::new() };
         format!("--id {id} {list} {listed} --data {DATA} --log-bytes 10000 --insecure {listen}")
+    }
+}
+
+/// The server's process.
+impl Machine {
+    pub fn running_node(&self) -> Option<&Node> {
+        self.running.as_ref().map(|running| &running.job.node)
+    }
+
+    /// The code with which the last process has exited by itself, until the next one starts.
+    pub fn exit_code(&self) -> Option<u8> {
+        self.exit.as_ref().map(|exit| exit.code)
     }
 
     /// A node for a new process, with the data directory.
@@ -227,7 +254,11 @@ impl Machine {
 
     /// If the process has exited, schedules its restart as systemd would, and returns its result.
     pub fn reap(&mut self, net: &SimNet) -> Option<Exit> {
-        let job = &self.running.as_ref().filter(|running| running.job.node.is_crashed())?.job;
+        let job = &self.running.as_ref()?.job;
+        if !job.node.is_crashed() {
+            return None;
+        }
+
         self.exit = job.result.try_recv().ok();
         self.exited_at = self.exit.is_some().then(labrt::now);
         match &self.exit {
@@ -240,11 +271,14 @@ impl Machine {
             None => self.cut_power(net),
         };
 
-        let is_final = self.exit.as_ref().is_some_and(|exit| exit.code > EXIT_RESTART);
+        let is_final = self.exit_code().is_some_and(|code| code > EXIT_RESTART);
         self.starts_at = (!is_final).then(|| labrt::now() + RESTART_PAUSE);
         self.exit.clone()
     }
+}
 
+/// The data directory.
+impl Machine {
     /// A field of `identity.json` in the data directory, or null if there is no such file or field.
     pub fn identity(&self, field: &str) -> serde_json::Value {
         let text = self.dir.read("identity.json").unwrap_or_default();

@@ -92,7 +92,7 @@ fn run(program: Program, generate: fn(u64) -> Plan) {
     if !labrt::is_simulated() {
         tester::inconclusive("the operator's machines exist only in the simulation");
     }
-    let plan = report::plan(generate);
+    let plan = report::choose_plan(generate);
 
     // Create the inspector first: it must assign each Raft to a cluster before the checks of
     // `Cluster` see that Raft.

@@ -6,23 +6,25 @@ use runner::{FailedRun, Label, Shrinkable, current, fatal};
 use super::plan::{Load, Plan};
 
 /// The plan in `LAB_SCHEDULE` or in the options of the test, or else that of the seed.
-pub fn plan(generate: fn(u64) -> Plan) -> Plan {
+pub fn choose_plan(generate: fn(u64) -> Plan) -> Plan {
     let run = current();
     // Always generate a plan, so that the rest of the run gets the same random numbers when a plan
     // is given.
     let generated = generate(run.seed().unwrap_or_default());
-    let plan = match run.input().map(|text| serde_json::from_str::<Plan>(&text)) {
-        Some(Ok(given)) if !(1..=5).contains(&given.servers) => {
-            fatal!("a plan must have 1 to 5 servers")
-        }
-        Some(Ok(given)) => given,
-        Some(Err(error)) => fatal!("the input is not a valid plan for the operator: {error}"),
-        None => generated,
-    };
+    let plan = run.input().map_or(generated, |json| parse_plan(&json));
 
     let failing = plan.clone();
     run.on_failure(move |failed| report(failing, failed));
     plan
+}
+
+/// Reads a plan that the user has given, and fails the test if it is invalid.
+fn parse_plan(json: &str) -> Plan {
+    match serde_json::from_str::<Plan>(json) {
+        Ok(plan) if (1..=5).contains(&plan.servers) => plan,
+        Ok(_) => fatal!("a plan must have 1 to 5 servers"),
+        Err(error) => fatal!("the input is not a valid plan for the operator: {error}"),
+    }
 }
 
 /// The lines about the plan in a failure's report. A generated plan is also shrunk and saved.
@@ -31,7 +33,8 @@ fn report(plan: Plan, failed: &FailedRun<'_>) -> Vec<String> {
     if !failed.input_given {
         let saved = failed.shrink_and_save(plan.clone());
         let small = &saved.plan;
-        if (&small.steps, small.load, small.at_first) != (&plan.steps, plan.load, plan.at_first) {
+        // Saving also labels the plan, so compare only the fields that shrinking changes.
+        if small.steps != plan.steps || small.load != plan.load || small.at_first != plan.at_first {
             text += &format!("\nshrunk: {small}");
         }
         text += &format!("\n{}", saved.line);
@@ -40,6 +43,7 @@ fn report(plan: Plan, failed: &FailedRun<'_>) -> Vec<String> {
 }
 
 impl Shrinkable for Plan {
+    /// A smaller plan has a different timing, so it gets several seeds to fail again.
     const SEEDS: u64 = 4;
 
     fn label(&mut self) -> Label<'_> {

@@ -31,7 +31,7 @@ fn roughly(step: Step) -> Step {
 
 #[test]
 fn directories_change_under_running_servers() {
-    lab_test!(options(), || run(Program::Kvd, |seed| {
+    fn plan(seed: u64) -> Plan {
         let mistakes = [
             Mistake::LateVolumes { count: 3, first: true },
             Mistake::LateVolumes { count: 1, first: false },
@@ -39,50 +39,48 @@ fn directories_change_under_running_servers() {
             Mistake::Remove(Removal::Deleted),
             Mistake::Remove(Removal::Emptied),
         ];
-        Plan::with_steps(
-            seed,
-            3,
-            mistakes.map(|mistake| roughly(mistake_on(Who::Leader, mistake))).into(),
-        )
-    }));
+        let steps = mistakes.map(|mistake| roughly(mistake_on(Who::Leader, mistake)));
+        Plan::with_steps(seed, 3, steps.into())
+    }
+    lab_test!(options(), || run(Program::Kvd, plan));
 }
 
 #[test]
 fn slow_disks_and_a_cleanup_job_lose_no_data() {
-    lab_test!(options(), || run(Program::Kvd, |seed| {
+    fn plan(seed: u64) -> Plan {
         let slow = mistake_on(Who::Leader, Mistake::RestartOnSlowDisks);
         Plan::with_steps(seed, 3, vec![roughly(slow), slow, mistake_on(FIRST, Mistake::Cleanup)])
-    }));
+    }
+    lab_test!(options(), || run(Program::Kvd, plan));
 }
 
 /// No server has `[cluster]` any more, and the members have never changed.
 #[test]
 fn machines_replaced_in_place_survive_a_power_cut_and_a_restore() {
-    lab_test!(options(), || run(Program::Tally, |seed| {
+    fn plan(seed: u64) -> Plan {
         let replace = action_on(FIRST, Action::ReplaceInPlace { count: 3 });
         let steps = vec![
             Step { outage: Some(Outage::WhenReady), ..replace },
             roughly(action_on(FIRST, Restore { from_file: false, lost: Lost::None })),
         ];
         Plan::with_steps(seed, 3, steps)
-    }));
+    }
+    lab_test!(options(), || run(Program::Tally, plan));
 }
 
 #[test]
 fn crashes_and_a_copied_id_lose_no_data() {
-    lab_test!(options(), || run(Program::Jobs, |seed| {
+    fn plan(seed: u64) -> Plan {
         let mistakes = [Mistake::CopiedId, Mistake::StaleMajority];
-        Plan::with_steps(
-            seed,
-            3,
-            mistakes.map(|mistake| roughly(mistake_on(Who::Leader, mistake))).into(),
-        )
-    }));
+        let steps = mistakes.map(|mistake| roughly(mistake_on(Who::Leader, mistake)));
+        Plan::with_steps(seed, 3, steps.into())
+    }
+    lab_test!(options(), || run(Program::Jobs, plan));
 }
 
 #[test]
 fn foreign_servers_make_no_healthy_server_exit() {
-    lab_test!(options(), || run(Program::Kvd, |seed| {
+    fn plan(seed: u64) -> Plan {
         let steps = vec![
             action_on(FIRST, ReplaceMachine { is_dead: true }),
             mistake_on(FIRST, Mistake::RestoreOnOne { from_file: false }),
@@ -92,58 +90,63 @@ fn foreign_servers_make_no_healthy_server_exit() {
             mistake_on(FIRST, Mistake::RetiredBoot),
         ];
         Plan::with_steps(seed, 3, steps)
-    }));
+    }
+    lab_test!(options(), || run(Program::Kvd, plan));
 }
 
 /// The members have changed, so the copies call the originals, and no write has made them stale.
 #[test]
 fn copies_of_an_idle_cluster_make_no_original_exit() {
-    lab_test!(options(), || run(Program::Kvd, |seed| {
+    fn plan(seed: u64) -> Plan {
         let steps = vec![
             action_on(FIRST, ReplaceMachine { is_dead: true }),
             mistake_on(FIRST, Mistake::Rehearsal),
             action_on(FIRST, RollOut),
         ];
         Plan { load: Load::None, ..Plan::with_steps(seed, 3, steps) }
-    }));
+    }
+    lab_test!(options(), || run(Program::Kvd, plan));
 }
 
 #[test]
 fn the_last_copy_of_a_write_is_kept() {
-    lab_test!(options(), || run(Program::Kvd, |seed| {
+    fn plan(seed: u64) -> Plan {
         let late = Mistake::LateVolumes { count: 2, first: true };
         let mistakes = [late, Mistake::StaleCopy, Mistake::StaleMajority];
         Plan::with_steps(seed, 3, mistakes.map(|mistake| mistake_on(FIRST, mistake)).into())
-    }));
+    }
+    lab_test!(options(), || run(Program::Kvd, plan));
 }
 
 /// The stale majority would send a snapshot. Its leader has a later term than the lost writes if
 /// the stale server was the leader, and the same term otherwise.
 #[test]
 fn no_snapshot_replaces_the_last_copy_of_a_write() {
-    lab_test!(options(), || run(Program::Tally, |seed| {
+    fn plan(seed: u64) -> Plan {
         let step = |who| roughly(mistake_on(who, Mistake::StaleMajority));
         let steps = [Who::Leader, FIRST, Who::Nth(1)].map(step).into();
         Plan { load: Load::None, ..Plan::with_steps(seed, 3, steps) }
-    }));
+    }
+    lab_test!(options(), || run(Program::Tally, plan));
 }
 
 /// The first server still lists only itself.
 #[test]
 fn a_service_grows_from_one_server_and_shrinks_again() {
-    lab_test!(options(), || run(Program::Service, |seed| {
+    fn plan(seed: u64) -> Plan {
         let grow = Add { edits_options: false };
         let actions = [grow, grow, ReplaceDisk, ReplaceDisk, RollOut, Remove, ReplaceDisk, Remove];
         Plan {
             load: Load::Readers,
             ..Plan::with_steps(seed, 1, actions.map(|action| action_on(FIRST, action)).into())
         }
-    }));
+    }
+    lab_test!(options(), || run(Program::Service, plan));
 }
 
 #[test]
 fn mistaken_changes_of_an_idle_cluster_are_undone() {
-    lab_test!(options(), || run(Program::Kvd, |seed| {
+    fn plan(seed: u64) -> Plan {
         let steps = vec![
             mistake_on(Who::Leader, Mistake::FullDisk { free: 0, restarts: false }),
             mistake_on(FIRST, Mistake::MistypedAdd),
@@ -158,13 +161,14 @@ fn mistaken_changes_of_an_idle_cluster_are_undone() {
             mistake_on(FIRST, Mistake::RemoveWhileDegraded { is_full: true }),
         ];
         Plan { load: Load::None, ..Plan::with_steps(seed, 3, steps) }
-    }));
+    }
+    lab_test!(options(), || run(Program::Kvd, plan));
 }
 
 /// The second change comes before all entries of the first one are committed.
 #[test]
 fn all_addresses_change_twice_in_a_row() {
-    lab_test!(options(), || run(Program::Kvd, |seed| {
+    fn plan(seed: u64) -> Plan {
         let change = roughly(action_on(FIRST, Action::MoveAll));
         let steps = vec![
             action_on(FIRST, ReplaceMachine { is_dead: true }),
@@ -174,27 +178,30 @@ fn all_addresses_change_twice_in_a_row() {
             change,
         ];
         Plan { load: Load::None, ..Plan::with_steps(seed, 3, steps) }
-    }));
+    }
+    lab_test!(options(), || run(Program::Kvd, plan));
 }
 
 /// Nothing is lost, so no server may advise a restore.
 #[test]
 fn two_servers_wait_for_disk_space() {
-    lab_test!(options(), || run(Program::Kvd, |seed| {
+    fn plan(seed: u64) -> Plan {
         let mistake = Mistake::FullDisk { free: 0, restarts: true };
         let full =
             action_on(Who::Leader, Action::Mistake { mistake, lasts_ms: 20_000, obeys: false });
         Plan::with_steps(seed, 2, vec![full])
-    }));
+    }
+    lab_test!(options(), || run(Program::Kvd, plan));
 }
 
 /// The only voter becomes the leader of a term that it cannot save, and forgets that term when it
 /// crashes.
 #[test]
 fn a_single_server_crashes_with_a_full_disk() {
-    lab_test!(options(), || run(Program::Service, |seed| {
+    fn plan(seed: u64) -> Plan {
         let kill = Fault { kind: FaultKind::Kill, who: FIRST, at_ms: 1_500, lasts_ms: 100 };
         let full = mistake_on(FIRST, Mistake::FullDisk { free: 0, restarts: true });
         Plan::with_steps(seed, 1, vec![Step { meanwhile: Some(kill), ..full }])
-    }));
+    }
+    lab_test!(options(), || run(Program::Service, plan));
 }

@@ -3,7 +3,8 @@
 //!
 //! [`Advice`] is what a server's log tells the operator to do. A machine is named by its `index` in
 //! [`World::machines`], and [`breach`] fails the run with the name of the broken rule. A
-//! cluster is identified by its *founders*, the servers that bootstrapped it.
+//! cluster is identified by its *founders*, the servers that bootstrapped it. While a machine has a
+//! wrong data directory, its `correct_since` is `None`, and its own directory may be kept `aside`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use daemon::config::Members;
 use labrt::sim::breach;
 
 use super::clients::{List, OPERATORS_KEY, Request};
-use super::machines::{empty_volume, kill};
+use super::machines::{Machine, empty_volume, kill};
 use super::plan::Load;
 use super::world::World;
 
@@ -37,13 +38,15 @@ impl World {
     pub fn settle(&mut self) {
         self.await_end_of_faults();
         self.board.lock().announce(self.addresses());
-        while let Some(index) =
-            self.members().into_iter().find(|index| self.readiness(*index).is_err())
-        {
+        while let Some(index) = self.find_unready_member() {
             self.await_readiness(index);
         }
         self.pending_advice.clear();
         self.check_one_cluster();
+    }
+
+    fn find_unready_member(&mut self) -> Option<usize> {
+        self.members().into_iter().find(|&index| self.readiness(index).is_err())
     }
 
     /// Polls `/readyz` until the server is ready, and follows the advice in the logs meanwhile.
@@ -63,33 +66,38 @@ impl World {
     /// Checks that all members have the same founders, different numbers in Raft, and no leak.
     fn check_one_cluster(&mut self) {
         let mut numbers = BTreeSet::new();
-        for machine in self.members().into_iter().map(|index| &self.machines[index]) {
-            let name = machine.name.clone();
-            let founders = machine.identity("founders");
-            let first = self.founders.get_or_insert_with(|| founders.clone());
-            if founders != *first {
-                breach("one cluster", &format!("{name} has the founders {founders}, not {first}"));
-            }
+        for index in self.members() {
+            self.check_founders(index);
+            let machine = &self.machines[index];
+            check_for_leaked_tasks(machine);
 
-            let running = machine.running.as_ref();
-            let tasks = running.map_or(0, |running| running.job.node.live_tasks());
-            if tasks > MAX_TASKS {
-                breach(
-                    "healthy servers keep running",
-                    &format!("{name} leaks tasks: it has {tasks}"),
-                );
-            }
-
-            let number = running.and_then(|running| self.inspector.number_of(&running.job.node));
-            if let Some(number) = number
-                && !numbers.insert(number)
-            {
-                breach(
-                    "one cluster",
-                    &format!("{name} and another member both have the number {number} in Raft"),
-                );
+            let number = machine.running_node().and_then(|node| self.inspector.number_of(node));
+            let Some(number) = number else { continue };
+            if !numbers.insert(number) {
+                let name = &machine.name;
+                let detail =
+                    format!("{name} and another member both have the number {number} in Raft");
+                breach("one cluster", &detail);
             }
         }
+    }
+
+    /// Compares a member's founders with those of the first member that was checked in its cluster.
+    fn check_founders(&mut self, index: usize) {
+        let name = &self.machines[index].name;
+        let founders = self.machines[index].identity("founders");
+        let expected = self.founders.get_or_insert_with(|| founders.clone());
+        if founders != *expected {
+            breach("one cluster", &format!("{name} has the founders {founders}, not {expected}"));
+        }
+    }
+}
+
+fn check_for_leaked_tasks(machine: &Machine) {
+    let tasks = machine.running_node().map_or(0, |node| node.live_tasks());
+    if tasks > MAX_TASKS {
+        let detail = format!("{} leaks tasks: it has {tasks}", machine.name);
+        breach("healthy servers keep running", &detail);
     }
 }
 
@@ -104,43 +112,57 @@ impl World {
             let name = self.machines[from].name.clone();
             log::info!(target: "operator", "follows the advice of {name}: {advice}");
 
-            match advice {
+            let concerns_lost_majority = match advice {
+                Advice::Restore => true,
                 // Starting servers cannot help if most of them have lost their data.
-                Advice::Start(_) if self.survivor_of_lost_majority().is_some() => {
-                    return self.undo_or_restore(&name);
-                }
-                // The adviser waits for a former member, so its options are out of date.
-                Advice::Start(ids) if ids.iter().any(|id| self.member_with(*id).is_none()) => {
-                    self.start_members(&ids);
-                    self.machines[from].joins = true;
-                    self.update_options(from);
-                }
-                Advice::Start(ids) => self.start_members(&ids),
-                Advice::Restart(id) => self.start_members(&[id]),
-                Advice::EditOptions => {
-                    for index in self.members() {
-                        self.update_options(index);
-                    }
-                }
-                Advice::Join(_) => self.update_options(from),
-                Advice::Refill(id) => {
-                    // Several servers may give the same advice, so empty the disk only if it is
-                    // still wrong.
-                    let is_wrong = |index: &usize| self.machines[*index].correct_since.is_none();
-                    if let Some(index) = self.member_with(id).filter(is_wrong) {
-                        self.empty_the_disk(index);
-                    }
-                }
-                Advice::Restore => return self.undo_or_restore(&name),
-                Advice::MakeRoom(ids) => {
-                    for index in ids.into_iter().filter_map(|id| self.member_with(id)) {
-                        self.machines[index].dir.set_free_bytes(u64::MAX);
-                    }
-                }
-                Advice::Choose(..) => self.undo_mistake(),
-                Advice::Wait | Advice::Retire => {}
-                other => panic!("the operator does not know the advice {other:?}"),
+                Advice::Start(_) => self.survivor_of_lost_majority().is_some(),
+                _ => false,
+            };
+            if concerns_lost_majority {
+                // This repairs the whole cluster, which makes the remaining advice obsolete.
+                return self.undo_or_restore(&name);
             }
+            self.act_on(advice, from);
+        }
+    }
+
+    /// Follows one piece of advice from the machine `adviser`, other than that to restore.
+    fn act_on(&mut self, advice: Advice, adviser: usize) {
+        match advice {
+            // The adviser waits for a former member, so its options are out of date.
+            Advice::Start(ids) if ids.iter().any(|id| self.member_with(*id).is_none()) => {
+                self.start_members(&ids);
+                self.machines[adviser].joins = true;
+                self.update_options(adviser);
+            }
+            Advice::Start(ids) => self.start_members(&ids),
+            Advice::Restart(id) => self.start_members(&[id]),
+            Advice::EditOptions => {
+                for index in self.members() {
+                    self.update_options(index);
+                }
+            }
+            Advice::Join(_) => self.update_options(adviser),
+            Advice::Refill(id) => self.discard_wrong_directory(id),
+            Advice::MakeRoom(ids) => self.free_disk_space(&ids),
+            Advice::Choose(..) => self.undo_mistake(),
+            Advice::Wait | Advice::Retire => {}
+            other => panic!("the operator does not know the advice {other:?}"),
+        }
+    }
+
+    /// Empties a member's disk only if it is still wrong, because several servers may advise this.
+    fn discard_wrong_directory(&mut self, id: u32) {
+        if let Some(index) = self.member_with(id)
+            && self.machines[index].correct_since.is_none()
+        {
+            self.empty_the_disk(index);
+        }
+    }
+
+    fn free_disk_space(&self, ids: &[u32]) {
+        for index in ids.iter().filter_map(|&id| self.member_with(id)) {
+            self.machines[index].dir.set_free_bytes(u64::MAX);
         }
     }
 
@@ -181,13 +203,14 @@ impl World {
 
     /// A member that still has its data, if too few do to form a majority.
     fn survivor_of_lost_majority(&self) -> Option<usize> {
-        let mut members = self.members();
-        let count = members.len();
-        members.retain(|index| {
-            self.machines[*index].has_its_data() || self.machines[*index].aside.is_some()
-        });
-        let has_lost_majority = self.founders.is_some() && members.len() <= count / 2;
-        if has_lost_majority { members.first().copied() } else { None }
+        let members = self.members();
+        let has_data = |&index: &usize| {
+            let machine = &self.machines[index];
+            machine.has_its_data() || machine.aside.is_some()
+        };
+        let survivors: Vec<usize> = members.iter().copied().filter(has_data).collect();
+        let has_lost_majority = self.founders.is_some() && survivors.len() <= members.len() / 2;
+        if has_lost_majority { survivors.first().copied() } else { None }
     }
 
     /// Reacts to a lost majority: brings back the directories that were only set aside, or else

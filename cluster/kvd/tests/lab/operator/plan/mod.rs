@@ -6,20 +6,24 @@
 //!
 //! Saved plans must stay readable, so some items have older names in the files.
 
+mod generate;
+
 use std::fmt;
 
-use labrt::{random_bool, random_range};
 use serde::{Deserialize, Serialize};
 
 /// The cluster with which a run begins, and the steps that the operator takes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
-    /// The test that has failed, and the first line of its report.
+    /// The package of the test that has failed. This and the next two fields are empty until the
+    /// plan is saved after a failure.
     #[serde(default)]
     pub package: String,
+    /// The name of that test.
     #[serde(default)]
     pub test: String,
+    /// The first line of its report.
     #[serde(default)]
     pub fails: String,
     pub seed: u64,
@@ -31,6 +35,23 @@ pub struct Plan {
     /// A fault while the cluster is bootstrapped.
     pub at_first: Option<Fault>,
     pub steps: Vec<Step>,
+}
+
+impl Plan {
+    /// A plan with these steps, during which readers and writers run.
+    pub fn with_steps(seed: u64, servers: u32, steps: Vec<Step>) -> Plan {
+        Plan {
+            package: String::new(),
+            test: String::new(),
+            fails: String::new(),
+            seed,
+            servers,
+            waits_for_all: false,
+            load: Load::ReadersAndWriters,
+            at_first: None,
+            steps,
+        }
+    }
 }
 
 /// Which clients run in addition to the operator.
@@ -256,178 +277,6 @@ pub enum FaultKind {
     /// The machine of the next server or `restore` that starts loses its power at this switch
     /// point. Switch points are the calls at which the simulator may change to another task.
     InNextStart(u64),
-}
-
-// ---- Generating plans ----
-
-/// A random element. Repeating an element makes it more likely.
-fn one_of<T: Copy>(choices: &[T]) -> T {
-    choices[random_range(0..choices.len())]
-}
-
-impl Plan {
-    /// Generates a plan from the run's random numbers.
-    pub fn generate(seed: u64) -> Plan {
-        let servers = one_of(&[1, 1, 2, 3, 3, 3, 3, 5]);
-        let opening = Plan::generate_opening(servers);
-        let later = (0..random_range(3..=6)).map(|_| Action::generate());
-
-        Plan {
-            waits_for_all: random_bool(0.5),
-            load: one_of(&[Load::None, Load::Readers, Load::ReadersAndWriters]),
-            at_first: random_bool(0.3).then(Fault::generate),
-            ..Plan::with_steps(
-                seed,
-                servers,
-                opening.into_iter().chain(later).map(Step::generate).collect(),
-            )
-        }
-    }
-
-    /// Chooses the first actions. They usually change the members, because most past bugs appeared
-    /// only after such a change.
-    fn generate_opening(servers: u32) -> Vec<Action> {
-        let edits_options = random_bool(0.3);
-        let is_dead = random_bool(0.5);
-        if random_bool(0.3) {
-            Vec::new()
-        } else if servers >= 3 && random_bool(0.2) {
-            // Replace every machine. The new servers have only `join` in their options, and the
-            // membership has never changed, so neither their options nor their logs list the
-            // members.
-            vec![Action::ReplaceInPlace { count: servers as usize }]
-        } else if servers == 1 {
-            vec![Action::Add { edits_options }, Action::Add { edits_options }, Action::ReplaceDisk]
-        } else {
-            vec![Action::ReplaceMachine { is_dead }]
-        }
-    }
-
-    /// A plan with these steps, during which readers and writers run.
-    pub fn with_steps(seed: u64, servers: u32, steps: Vec<Step>) -> Plan {
-        Plan {
-            package: String::new(),
-            test: String::new(),
-            fails: String::new(),
-            seed,
-            servers,
-            waits_for_all: false,
-            load: Load::ReadersAndWriters,
-            at_first: None,
-            steps,
-        }
-    }
-}
-
-impl Step {
-    /// Chooses random circumstances for an action.
-    fn generate(action: Action) -> Step {
-        Step {
-            action,
-            who: Who::generate(),
-            meanwhile: match action {
-                Action::Mistake { mistake, .. } if !mistake.tolerates_faults() => None,
-                _ => (action == Action::Nothing || random_bool(0.5)).then(Fault::generate),
-            },
-            is_rough: random_bool(0.5),
-            outage: random_bool(0.25).then(|| match action {
-                // An empty server that is alone after the outage might bootstrap a second cluster.
-                Action::ReplaceDisk | Action::Mistake { .. } => Outage::WhenReady,
-                _ => one_of(&[Outage::Immediate, Outage::WhenReady]),
-            }),
-        }
-    }
-}
-
-impl Who {
-    fn generate() -> Who {
-        // Every size of a cluster divides 60, so all members are equally likely.
-        one_of(&[Who::Leader, Who::Nth(0), Who::Nth(random_range(0..60))])
-    }
-}
-
-impl Action {
-    /// Chooses a procedure or a mistake, with equal probability.
-    fn generate() -> Action {
-        let flag = random_bool(0.5);
-        let obeys = random_bool(0.5);
-        if random_bool(0.5) {
-            return Action::generate_procedure(flag);
-        }
-        let mistake = Mistake::generate(flag);
-        Action::Mistake { mistake, lasts_ms: one_of(&[500, 4_000, 12_000]), obeys }
-    }
-
-    /// Chooses any action but a mistake. If it has a boolean field, `flag` is its value.
-    fn generate_procedure(flag: bool) -> Action {
-        let lost = one_of(&[Lost::None, Lost::LeftOut, Lost::Replaced]);
-        one_of(&[
-            Action::Nothing,
-            Action::RollOut,
-            Action::PowerCut,
-            Action::ReplaceDisk,
-            Action::ReplaceDisk,
-            Action::ReplaceMachine { is_dead: flag },
-            Action::ReplaceInPlace { count: random_range(1..=3) },
-            Action::Add { edits_options: flag },
-            Action::Remove,
-            Action::Move { to_other_host: flag },
-            Action::MoveAll,
-            Action::Restore { from_file: flag, lost },
-            Action::Restore { from_file: flag, lost },
-        ])
-    }
-}
-
-impl Mistake {
-    /// Chooses a mistake. `flag` is the value for a boolean field that is left to chance.
-    fn generate(flag: bool) -> Mistake {
-        one_of(&[
-            Mistake::PeersDirectory,
-            Mistake::ForeignDirectory,
-            Mistake::StaleCopy,
-            Mistake::StaleMajority,
-            Mistake::LateVolumes { count: random_range(1..=3), first: flag },
-            Mistake::LateVolumes { count: 2, first: true },
-            Mistake::RestoreOnOne { from_file: flag },
-            Mistake::RestoreOnOne { from_file: false },
-            Mistake::RetiredBoot,
-            Mistake::MistypedMove,
-            Mistake::MistypedAdd,
-            Mistake::FullDisk { free: one_of(&[0, 4_000, 40_000]), restarts: flag },
-            Mistake::RemoveWhileDegraded { is_full: flag },
-            Mistake::LostChange,
-            Mistake::Remove(one_of(&[Removal::Unmounted, Removal::Deleted, Removal::Emptied])),
-            Mistake::CopiedId,
-            Mistake::Cleanup,
-            Mistake::RestartOnSlowDisks,
-        ])
-    }
-}
-
-impl Fault {
-    fn generate() -> Fault {
-        use FaultKind::{
-            CutOff, InNextStart, Kill, Pause, PowerCut, SlowDisks, SlowNetwork, SlowTasks,
-        };
-        // Each range gets one of two upper bounds, so that small values are frequent.
-        let crash_in_start = InNextStart(random_range(1..one_of(&[40, 400])));
-        Fault {
-            kind: one_of(&[
-                Kill,
-                PowerCut,
-                CutOff,
-                Pause,
-                crash_in_start,
-                SlowNetwork,
-                SlowTasks,
-                SlowDisks,
-            ]),
-            who: Who::generate(),
-            at_ms: random_range(0..one_of(&[200, 2_000])),
-            lasts_ms: random_range(100..one_of(&[1_000, 8_000])),
-        }
-    }
 }
 
 // ---- Plans in reports ----

@@ -5,6 +5,8 @@
 //! [`breach`] fails the run. `asked` are the machines that a command lists as its servers, and a
 //! *rough* operator crashes servers instead of stopping them.
 
+mod addresses;
+
 use std::time::Duration;
 
 use daemon::Exit;
@@ -12,7 +14,7 @@ use labrt::random_range;
 use labrt::sim::breach;
 
 use super::clients::Clients;
-use super::machines::{EXIT_REMOVED, Job, MOVED, Machine, ip};
+use super::machines::{EXIT_REMOVED, Job, Machine};
 use super::plan::{Fault, Step};
 use super::world::World;
 
@@ -22,8 +24,8 @@ pub const MAX_MEMBERS: usize = 5;
 /// The timeout for a command, allowing for the fault in its step.
 const COMMAND_LIMIT: Duration = Duration::from_secs(60);
 
-/// The time within which a new leader has written its first entries.
-const FIRST_ENTRIES_TIME: Duration = Duration::from_secs(2);
+/// A longer fault may keep all calls from an empty server while it decides whether to bootstrap.
+const BRIEF_FAULT_MS: u64 = 1_000;
 
 /// The longest time until a removed server has exited.
 const REMOVAL_LIMIT: Duration = Duration::from_secs(20);
@@ -139,8 +141,9 @@ impl World {
         let index = self.choose(step.who);
         // If no server reaches it, an empty server that lists only itself bootstraps a second
         // cluster.
-        let is_long = |fault: Fault| fault.lasts_ms > 1_000 || self.members().len() == 2;
-        let may_be_alone = step.meanwhile.is_some_and(is_long) && self.may_bootstrap(&[index]);
+        let has_single_peer = self.members().len() == 2;
+        let may_isolate = |fault: Fault| fault.lasts_ms > BRIEF_FAULT_MS || has_single_peer;
+        let may_be_alone = step.meanwhile.is_some_and(may_isolate) && self.may_bootstrap(&[index]);
         if self.members().len() > 1 && !may_be_alone {
             self.empty_the_disk(index);
         }
@@ -149,14 +152,13 @@ impl World {
     /// Whether these servers can bootstrap a cluster if their data directories are empty and no
     /// other server calls them.
     pub fn may_bootstrap(&self, empty: &[usize]) -> bool {
-        let founders =
-            || empty.iter().map(|index| &self.machines[*index]).filter(|founder| !founder.joins);
-        founders().any(|machine| {
-            let present =
-                founders().filter(|founder| machine.listed.contains_key(&founder.id)).count();
-            let listed = machine.listed.len();
-            let is_majority = present > listed / 2;
-            present == listed || (is_majority && !self.waits_for_all)
+        // A server with `--join` never bootstraps. Any other needs a quorum of those that it lists.
+        let machines = empty.iter().map(|&index| &self.machines[index]);
+        let founders: Vec<&Machine> = machines.filter(|machine| !machine.joins).collect();
+        founders.iter().any(|Machine { listed, .. }| {
+            let present = founders.iter().filter(|other| listed.contains_key(&other.id)).count();
+            let is_majority = present > listed.len() / 2;
+            present == listed.len() || (is_majority && !self.waits_for_all)
         })
     }
 
@@ -165,14 +167,14 @@ impl World {
         self.machines.iter().map(|machine| machine.id).max().unwrap_or(0) + 1
     }
 
-    /// Sets up a machine with a new id and `join`, and starts it. Returns it with `ID=ADDRESS`.
-    pub fn new_machine(&mut self, through: &[usize]) -> (usize, String) {
+    /// Starts a machine with a new id, whose `--join` lists `through`. Returns its index.
+    pub fn start_joining_machine(&mut self, through: &[usize]) -> usize {
         let id = self.new_id();
         let index = self.add_machine(id);
         let listed = self.addresses_of(through);
         self.machines[index].set_join(listed);
         self.start(index);
-        (index, format!("{id}={}", self.machines[index].address()))
+        index
     }
 
     /// "Replace a machine".
@@ -187,7 +189,8 @@ impl World {
             self.switch_off(old);
         }
 
-        let (new, server) = self.new_machine(&self.others(old));
+        let new = self.start_joining_machine(&self.others(old));
+        let server = self.machines[new].member_entry();
         let id = self.machines[old].id;
         let asked = self.members();
         self.machines[old].is_member = false;
@@ -199,14 +202,14 @@ impl World {
         }
     }
 
-    /// "Add servers".
+    /// "Add servers". If `edits_options`, a first server that lists only itself then gets `--join`.
     pub fn add(&mut self, edits_options: bool) {
         let members = self.members();
         if members.len() >= MAX_MEMBERS {
             return;
         }
-        let (new, server) = self.new_machine(&members);
-        self.admit(new, &server, &members);
+        let new = self.start_joining_machine(&members);
+        self.admit(new, &members);
 
         let listed = self.addresses();
         let first = &mut self.machines[members[0]];
@@ -216,11 +219,13 @@ impl World {
     }
 
     /// `member add` and `member promote`, through the servers `asked`.
-    pub fn admit(&mut self, new: usize, server: &str, asked: &[usize]) {
+    pub fn admit(&mut self, new: usize, asked: &[usize]) {
+        let server = self.machines[new].member_entry();
         let id = self.machines[new].id;
         self.machines[new].is_member = true;
         self.change_members(asked, &format!("add {server}"), &|list| is_listed(list, id));
 
+        // A learner must not be ready, whether or not it has had time to catch up.
         if labrt::random_bool(0.5) {
             self.pass_time(CATCH_UP_TIME);
         }
@@ -229,7 +234,7 @@ impl World {
             breach("ready means voting", &format!("{name} is ready before its promotion"));
         }
 
-        self.change_members(asked, &format!("promote {id}"), &|list| is_voter(list, server));
+        self.change_members(asked, &format!("promote {id}"), &|list| is_voter(list, &server));
     }
 
     /// "Remove a server".
@@ -248,134 +253,13 @@ impl World {
     pub fn await_removal(&mut self, old: usize) {
         self.await_end_of_faults();
         let deadline = labrt::now() + REMOVAL_LIMIT;
-        while self.machines[old].exit.as_ref().is_none_or(|exit| exit.code != EXIT_REMOVED) {
+        while self.machines[old].exit_code() != Some(EXIT_REMOVED) {
             if labrt::now() > deadline {
                 let name = self.machines[old].name.clone();
-                breach(
-                    "procedures work",
-                    &format!("{name} was removed, but did not exit with code 3"),
-                );
+                let detail = format!("{name} was removed, but did not exit with code 3");
+                breach("procedures work", &detail);
             }
             self.pass_time(Duration::from_millis(100));
-        }
-    }
-}
-
-/// Changing addresses.
-impl World {
-    /// "Change an address".
-    pub fn change_address(&mut self, step: &Step, to_other_host: bool) {
-        let index = self.choose(step.who);
-        let members = self.members();
-        let Machine { id, host, port, .. } = self.machines[index];
-        // Change the host only with three or more servers: the others must commit the change on
-        // their own, because this machine does not have the new address yet.
-        // Each machine has two host numbers, which differ in the bit `MOVED`.
-        let host =
-            if to_other_host && members.len() >= MIN_FAULT_TOLERANT { host ^ MOVED } else { host };
-        let address = format!("{}:{}", ip(host), port + 1);
-        self.announce_move(index, &address);
-
-        // A server keeps listening at its old port until it is restarted.
-        self.stop(index);
-        let machine = &mut self.machines[index];
-        if let Some(own) = machine.listed.get_mut(&id) {
-            *own = address;
-        }
-        machine.host = host;
-        machine.port = port + 1;
-        let has_crashes = step.is_rough || step.meanwhile.is_some() || step.outage.is_some();
-        self.may_lack_address = has_crashes.then_some(index);
-        self.start(index);
-    }
-
-    /// Runs `member move` for a machine, and repeats it if a fault has made it fail.
-    fn announce_move(&mut self, index: usize, address: &str) {
-        let members = self.members();
-        let server = format!("{}={address}", self.machines[index].id);
-        let command = format!("move {server}");
-        let job = self.start_member_command(&members, &command);
-        if self.await_success(&job, "member move") {
-            return;
-        }
-
-        // A single server that has saved its new address needs no second command.
-        let is_alone = members.len() == 1;
-        let is_saved = is_alone
-            && self.machines[index].identity("roster")["peers"].to_string().contains(address);
-        if !is_saved {
-            let asked = if is_alone { members } else { self.others(index) };
-            self.change_members(&asked, &command, &|list| is_voter(list, &server));
-        }
-    }
-
-    /// "All addresses change at once". A rough operator changes them back while the leader is still
-    /// writing them into the log.
-    pub fn change_all_addresses(&mut self) {
-        self.readdress_all();
-        if self.is_rough {
-            let first = self.members()[0];
-            let before = self.machines[first].identity("roster");
-            let until = labrt::now() + FIRST_ENTRIES_TIME;
-            while self.machines[first].identity("roster") == before && labrt::now() < until {
-                self.pass_time(Duration::from_millis(20));
-            }
-            self.readdress_all();
-            self.settle();
-            self.must_list_addresses();
-        }
-    }
-
-    /// Checks that the log has every member's current address. A wrong one could otherwise go
-    /// unnoticed until a restart, because running servers also learn addresses from handshakes.
-    fn must_list_addresses(&mut self) {
-        self.pass_time(FIRST_ENTRIES_TIME);
-        let job = self.start_member_command(&self.members(), "list");
-        let list = self.wait_for(&job.result, COMMAND_LIMIT).map(|exit| exit.text);
-        let list = list.unwrap_or_default();
-        for (id, address) in self.addresses() {
-            if !is_voter(&list, &format!("{id}={address}")) {
-                breach(
-                    "procedures work",
-                    &format!("server {id} is at {address}, but the members are: {list}"),
-                );
-            }
-        }
-    }
-
-    /// Stops all members, moves them to other hosts, runs `members` on each, and starts them.
-    fn readdress_all(&mut self) {
-        let members = self.members();
-        for &index in &members {
-            self.stop(index);
-        }
-        for &index in &members {
-            self.machines[index].host ^= MOVED;
-        }
-
-        let listed = self.addresses();
-        for &index in &members {
-            self.machines[index].set_cluster(listed.clone());
-            self.rewrite_addresses_on(index);
-        }
-        self.start_as_cluster(&members);
-    }
-
-    /// Runs `members` on a stopped machine until it succeeds. A power cut follows each attempt, so
-    /// only what the command has synced remains.
-    fn rewrite_addresses_on(&mut self, index: usize) {
-        let program = self.program;
-        loop {
-            let node = self.node_of(index);
-            let options = self.machines[index].options();
-            let host = self.machines[index].host;
-            let job =
-                Job::start(node, &self.net, host, move || program.rewrite_addresses(&options));
-            let has_succeeded = self.await_success(&job, "members");
-            self.machines[index].dir = self.machines[index].dir.after_power_cut();
-            if has_succeeded {
-                return;
-            }
         }
     }
 }
@@ -406,7 +290,9 @@ impl World {
 
         let known: Vec<usize> = asked.iter().copied().chain(self.members()).collect();
         let job = self.start_member_command(&known, "list");
-        if !self.wait_for(&job.result, COMMAND_LIMIT).is_some_and(|exit| is_done(&exit.text)) {
+        let list = self.wait_for(&job.result, COMMAND_LIMIT);
+        if !list.is_some_and(|list| is_done(&list.text)) {
+            // The fault is over by now, so this attempt either succeeds or fails the run.
             self.change_members(&known, command, is_done);
         }
     }
