@@ -7,9 +7,6 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 
-use kvd::client::base64;
-use serde_json::json;
-
 use crate::http2;
 use crate::servers::{Servers, TIMEOUT};
 
@@ -19,10 +16,7 @@ const STORE_BYTES: usize = 5_000_000;
 /// Starts `count` servers, whose store has [`STORE_BYTES`] in the keys 0 to 9.
 fn start_filled(count: usize) -> Servers {
     let servers = Servers::start(count);
-    let value = base64(vec![b'x'; STORE_BYTES / 10]);
-    for key in 0..10 {
-        servers.call("/v3/kv/put", &json!({ "key": base64(key.to_string()), "value": value }));
-    }
+    servers.fill(10, STORE_BYTES / 10);
     servers
 }
 
@@ -41,11 +35,10 @@ fn kv_backup(servers: &Servers, file: &str) -> Command {
 /// Requests `count` backups over gRPC, and returns when the server has begun all these calls.
 fn grpc_backups(servers: &Servers, server: usize, count: u32) -> TcpStream {
     let calls = http2::calls("Maintenance/Snapshot", &[], count);
-    let stream = servers.send(server, [calls, http2::open_windows(1 << 30, count)].concat());
-    servers.rig.wait_until("the calls begin", || {
-        let metrics = rig::get(&servers.addresses[server], "/metrics").unwrap_or_default();
-        metrics.contains(&format!("kvd_grpc_calls_total {count}\n"))
-    });
+    let windows = http2::open_windows(http2::WIDE_WINDOW, count);
+    let stream = servers.send(server, [calls, windows].concat());
+    let all_begun = format!("kvd_grpc_calls_total {count}\n");
+    servers.rig.wait_until("the calls begin", || servers.metrics(server).contains(&all_begun));
     stream
 }
 
@@ -55,6 +48,7 @@ fn a_backup_into_a_missing_directory_does_not_delay_the_next() {
     let failure = rig::text(&kv_backup(&servers, "missing/backup").output().unwrap());
     assert!(failure.contains("cannot create missing/backup"), "{failure}");
 
+    // If the failed command had taken a turn, this one would wait for almost 30 s.
     let began = labrt::now();
     let printed = rig::succeeds(&mut kv_backup(&servers, "backup"));
     assert!(!printed.contains("waiting"), "{printed}");
@@ -72,7 +66,7 @@ fn waiting_backups_say_why_and_survive_a_change_of_leader() {
     let grpc = grpc_backups(&servers, follower, 1);
     let reason = "waiting: another backup";
     assert!(kv.line_with(reason, TIMEOUT).is_some(), "kv does not say why it waits");
-    servers.rig.wait_until("the log says why", || servers.rig.log(follower + 1).contains(reason));
+    servers.rig.wait_until("the log says why", || servers.log(follower).contains(reason));
 
     servers.signal(leader, "KILL");
     assert!(http2::read_sizes(grpc, 1)[0] > STORE_BYTES);
@@ -82,7 +76,9 @@ fn waiting_backups_say_why_and_survive_a_change_of_leader() {
 /// Seven backups in progress would use up the memory for all requests and answers.
 #[test]
 fn waiting_grpc_backups_hold_nothing_that_others_need() {
+    /// The number of gRPC backups that a server admits at a time, including those that wait.
     const MAX_BACKUPS: u32 = 32;
+
     let servers = start_filled(1);
     interrupt_backup(&servers);
     let is_another_admitted = || {

@@ -1,4 +1,7 @@
 //! Files with the users' data are private, and a failed command leaves no partial ones.
+//!
+//! The scripts run in the test's directory. `$KV` and `$KVD` are the client and the server program,
+//! and `$SERVERS` is the address of a running server.
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -43,13 +46,17 @@ fn files_left_by(servers: &Servers, command: &str, blocks: u32) -> Vec<String> {
 
 #[test]
 fn a_failed_backup_leaves_no_file() {
-    let files = files_left_by(&Servers::start(1), r#""$KV" --servers "$SERVERS" backup out/b"#, 1);
+    let backup = r#""$KV" --servers "$SERVERS" backup out/b"#;
+    let blocks = 1; // the file is begun, but cannot be finished
+    let files = files_left_by(&Servers::start(1), backup, blocks);
     assert!(files.is_empty(), "{files:?}");
 }
 
 #[test]
 fn a_certificate_that_cannot_be_written_leaves_no_file() {
-    let files = files_left_by(&Servers::start(1), r#""$KVD" certs out --cluster "1=$SERVERS""#, 0);
+    let create_certs = r#""$KVD" certs out --cluster "1=$SERVERS""#;
+    let blocks = 0; // the very first write fails
+    let files = files_left_by(&Servers::start(1), create_certs, blocks);
     assert!(files.is_empty(), "{files:?}");
 }
 
@@ -59,7 +66,8 @@ fn a_failed_restore_leaves_no_data() {
     servers.call("/v3/kv/put", &json!({ "key": base64("k"), "value": base64(vec![0; 500_000]) }));
     rig::succeeds(&mut servers.shell(r#""$KV" --servers "$SERVERS" backup backup"#));
 
-    // 200 blocks hold only a fifth of the value. Afterwards, a second attempt must succeed.
+    // 200 blocks hold only a fifth of the value. Only the lock and the marker of an unfinished
+    // restore may remain, and they must not hinder a second attempt.
     let restore = r#""$KVD" restore backup --id 1 --cluster "1=$SERVERS" --data out"#;
     assert_eq!(files_left_by(&servers, restore, 200), ["lock", "restoring"]);
     rig::succeeds(&mut servers.shell(restore));

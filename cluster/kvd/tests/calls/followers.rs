@@ -32,10 +32,20 @@ fn servers_in_slots(servers: &Servers, asked: usize) -> Vec<usize> {
     (0..servers.addresses.len()).filter(is_listed).collect()
 }
 
-/// A busy machine may hold an election in between, so each attempt begins with an empty store.
-#[test]
-fn every_server_answers_a_plain_client() {
-    let servers = Servers::start(3);
+/// Sends these commands at once, followed by a QUIT, after which the server closes the connection.
+fn send_and_quit(stream: &mut TcpStream, commands: &[&str]) {
+    let pipeline = commands.join("\r\n") + "\r\nQUIT\r\n";
+    stream.write_all(pipeline.as_bytes()).unwrap();
+}
+
+/// Commands that are sent together, and the answers that they must get.
+struct Pipeline {
+    commands: String,
+    expected: String,
+}
+
+/// A pipeline of writes, reads and a transaction. It first empties the store, so it is repeatable.
+fn mixed_pipeline() -> Pipeline {
     let mut commands = Vec::new();
     let mut expected = String::new();
     let mut add_step = |command: &str, answer: &str| {
@@ -57,11 +67,18 @@ fn every_server_answers_a_plain_client() {
     add_step("GETDEL a", "+QUEUED");
     add_step("EXEC", &list(&[":1", &digits]));
     add_step("KEYS n", &list(&[&bulk("n")]));
-    let commands = commands.join("\r\n");
+    Pipeline { commands: commands.join("\r\n"), expected }
+}
 
+#[test]
+fn every_server_answers_a_plain_client() {
+    let servers = Servers::start(3);
+    let Pipeline { commands, expected } = mixed_pipeline();
+
+    // A busy machine may hold an election in between, and the pipeline is then sent again.
+    let had_no_election =
+        |answers: &String| !answers.contains("-UNKNOWN") && !answers.contains("-CLUSTER");
     for server in 0..3 {
-        let had_no_election =
-            |answers: &String| !answers.contains("-UNKNOWN") && !answers.contains("-CLUSTER");
         let answers =
             wait_for("answers", || Some(servers.redis(server, &commands)).filter(had_no_election));
         assert_eq!(answers, expected);
@@ -89,25 +106,24 @@ fn a_refusal_applies_to_the_rest_of_a_pipeline() {
 #[test]
 fn a_refused_transaction_with_a_watch_invites_no_retry() {
     let servers = Servers::start(2);
-    let mut writes = connect_and_watch(&servers);
-    let mut reads = connect_and_watch(&servers);
-    let mut later = connect_and_watch(&servers);
+    let mut writer = connect_and_watch(&servers);
+    let mut reader = connect_and_watch(&servers);
+    let mut already_refused = connect_and_watch(&servers);
     servers.signal(1, "KILL");
-    wait_for("no leader", || rig::get(&servers.addresses[0], "/metrics")?.find("leader_id 0"));
+    wait_until("no leader", || servers.metrics(0).contains("leader_id 0"));
 
     // Without a leader, send a transaction that writes, one that reads, and one that follows a
     // refused command.
-    writes.write_all(b"MULTI\r\nINCR n\r\nEXEC\r\nQUIT\r\n").unwrap();
-    reads.write_all(b"MULTI\r\nGET n\r\nEXEC\r\nQUIT\r\n").unwrap();
-    later.write_all(b"GET n\r\nMULTI\r\nINCR n\r\nEXEC\r\nQUIT\r\n").unwrap();
+    send_and_quit(&mut writer, &["MULTI", "INCR n", "EXEC"]);
+    send_and_quit(&mut reader, &["MULTI", "GET n", "EXEC"]);
+    send_and_quit(&mut already_refused, &["GET n", "MULTI", "INCR n", "EXEC"]);
 
     // If the WATCH itself is refused, the transaction is aborted.
-    let refused_watch = servers.send(0, "WATCH n\r\nMULTI\r\nINCR n\r\nEXEC\r\nQUIT\r\n");
-    let answers = until_closed(refused_watch);
+    let answers = servers.redis(0, "WATCH n\r\nMULTI\r\nINCR n\r\nEXEC");
     assert!(answers.contains("+QUEUED\r\n-EXECABORT nothing took effect"), "{answers}");
 
     // The others get nil, as for a changed key, which makes a client begin again with WATCH.
-    for stream in [writes, reads, later] {
+    for stream in [writer, reader, already_refused] {
         let answers = until_closed(stream);
         assert!(answers.ends_with("+QUEUED\r\n*-1\r\n+OK\r\n"), "{answers}");
     }
@@ -119,10 +135,7 @@ fn every_server_filters_and_sorts_a_large_range() {
     const DESCEND: u8 = 2;
     let servers = Servers::start(2);
     // 9 MB are more than one reply may have.
-    let value = base64(vec![b'x'; 1_000_000]);
-    for key in 0..9 {
-        servers.call("/v3/kv/put", &json!({ "key": base64(key.to_string()), "value": value }));
-    }
+    servers.fill(9, 1_000_000);
 
     let last =
         json!({ "key": base64("0"), "range_end": base64("9"), "sort_order": DESCEND, "limit": 1 });
@@ -145,7 +158,9 @@ fn a_connection_outlives_the_leader() {
     let mut answers = BufReader::new(stream.try_clone().unwrap()).lines();
     let mut increment = || {
         stream.write_all(b"INCR n\r\n").unwrap();
-        answers.next().unwrap().unwrap().strip_prefix(':').map(|n| n.parse::<u64>().unwrap())
+        let answer = answers.next().unwrap().unwrap();
+        let count = answer.strip_prefix(':')?; // anything but a number is an error
+        Some(count.parse::<u64>().unwrap())
     };
     let before = wait_for("a write", &mut increment);
     servers.signal(leader, "KILL");

@@ -1,5 +1,13 @@
 //! Just enough of HTTP/2 for calls that no library would make. Unless the client opens its
 //! windows, it receives at most 64 KiB of messages.
+//!
+//! Each gRPC call is a *stream* of frames within the connection:
+//!
+//! ```text
+//!   request:  HEADERS (the method), DATA (a length prefix, and a protobuf message)
+//!   success:  HEADERS, DATA …, HEADERS (the status)
+//!   error:    HEADERS (the status)
+//! ```
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -17,6 +25,14 @@ const END_HEADERS: u8 = 4;
 
 /// Frames for this stream concern the whole connection.
 const CONNECTION_STREAM: u32 = 0;
+
+/// A window that is larger than any answer in these tests.
+pub const WIDE_WINDOW: u32 = 1 << 30;
+
+// The tags of protobuf fields in etcd's Put and Range requests.
+pub const KEY_TAG: u8 = 1;
+pub const VALUE_TAG: u8 = 2;
+pub const RANGE_END_TAG: u8 = 2;
 
 /// The header of a received frame.
 struct Frame {
@@ -78,6 +94,12 @@ pub fn with_prefix(message: &[u8]) -> Vec<u8> {
 
 /// One call, with a message that has its length prefix.
 pub fn call(method: &str, message: &[u8], stream: u32) -> Vec<u8> {
+    let headers = frame(HEADERS, END_HEADERS, stream, &encode_headers(method));
+    [headers, frame(DATA, END_STREAM, stream, message)].concat()
+}
+
+/// The headers that select a method of etcd's API, without any compression.
+fn encode_headers(method: &str) -> Vec<u8> {
     let mut head = Vec::new();
     let path = format!("/etcdserverpb.{method}");
     for (name, value) in [(":method", "POST"), (":scheme", "http"), (":path", &path)] {
@@ -85,7 +107,7 @@ pub fn call(method: &str, message: &[u8], stream: u32) -> Vec<u8> {
         head.extend([&[0, name.len() as u8], name.as_bytes()].concat());
         head.extend([&[value.len() as u8], value.as_bytes()].concat());
     }
-    [frame(HEADERS, END_HEADERS, stream, &head), frame(DATA, END_STREAM, stream, message)].concat()
+    head
 }
 
 /// Lets the server send so many more bytes on the connection, and for each of the first calls.
@@ -110,9 +132,9 @@ fn frames(mut connection: impl Read) -> impl Iterator<Item = Frame> {
 }
 
 /// Reads until `count` answers have begun, or until the connection closes.
-pub fn read_answers(stream: TcpStream, count: usize) -> Vec<Answer> {
+pub fn read_answers(connection: TcpStream, count: usize) -> Vec<Answer> {
     let mut seen = BTreeSet::new();
-    let mut frames = frames(stream);
+    let mut frames = frames(connection);
     let mut answers = Vec::new();
     while answers.len() < count
         && let Some(frame) = frames.next()
@@ -126,8 +148,8 @@ pub fn read_answers(stream: TcpStream, count: usize) -> Vec<Answer> {
 }
 
 /// Reads until `count` answers have ended. Returns the sizes of their messages, 0 for an error.
-pub fn read_sizes(stream: impl Read, count: usize) -> Vec<usize> {
-    let mut frames = frames(stream);
+pub fn read_sizes(connection: impl Read, count: usize) -> Vec<usize> {
+    let mut frames = frames(connection);
     let mut bytes_by_stream = BTreeMap::new();
     let mut ended = Vec::new();
     while ended.len() < count {

@@ -13,18 +13,22 @@ struct Example {
     expected: String,
 }
 
-/// The examples in the `console` blocks of a section, with continued lines joined.
-fn examples(section: &str) -> Vec<Example> {
-    let (_, text) = PAGE.split_once(&format!("\n## {section}\n")).expect("the page has it");
-    let text = text.split("\n## ").next().unwrap();
-    let blocks = text.split("```console").skip(1).map(|rest| rest.split("```").next().unwrap());
-    let blocks = blocks.collect::<String>().replace("\\\n", "");
-
-    let parse_example = |text: &str| {
+impl Example {
+    /// Parses what follows a prompt: the command on the first line, and then its output.
+    fn parse(text: &str) -> Example {
         let (command, output) = text.split_once('\n').unwrap_or((text, ""));
         Example { command: command.to_owned(), expected: output.trim().to_owned() }
-    };
-    blocks.split("\n$ ").skip(1).map(parse_example).collect()
+    }
+}
+
+/// The examples in the `console` blocks of a section, with continued lines joined.
+fn examples(heading: &str) -> Vec<Example> {
+    let (_, rest) = PAGE.split_once(&format!("\n## {heading}\n")).expect("the page has it");
+    let section = rest.split("\n## ").next().unwrap();
+
+    let blocks = section.split("```").filter_map(|part| part.strip_prefix("console"));
+    let transcript = blocks.collect::<String>().replace("\\\n", "");
+    transcript.split("\n$ ").skip(1).map(Example::parse).collect()
 }
 
 /// Runs a command from the page, whose servers use the ports from 7001 on. Returns its output, or
@@ -65,12 +69,11 @@ fn check_section(servers: &Servers, section: &str, count: usize) {
     for Example { command, expected } in examples {
         let program =
             command.split(' ').find(|word| ["redis-cli", "etcdctl", "curl"].contains(word));
-        if program.is_none_or(rig::is_installed) {
-            let output =
-                run(&servers.rig, &command).unwrap_or_else(|| panic!("{command}: it fails"));
-            let is_right = matches_page(&output, &expected);
-            assert!(is_right, "{command}: {output:?} instead of {expected:?}");
+        if program.is_some_and(|program| !rig::is_installed(program)) {
+            continue;
         }
+        let output = run(&servers.rig, &command).unwrap_or_else(|| panic!("{command}: it fails"));
+        assert!(matches_page(&output, &expected), "{command}: {output:?} instead of {expected:?}");
     }
 }
 

@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use kvd::client::base64;
 use serde_json::json;
 
-use crate::http2::{self, field};
+use crate::http2::{self, KEY_TAG, RANGE_END_TAG, field};
 use crate::servers::{Servers, until_closed, wait_until};
 
 /// The memory that a server may use: its budget of 128 MiB, one request beyond that, the store, the
@@ -57,32 +57,30 @@ fn read_beginning(stream: &mut TcpStream) -> String {
 #[test]
 fn large_reads_are_answered_or_refused() {
     let servers = Servers::start(2);
-    let value = base64(vec![b'x'; 1_000_000]);
-    for key in 0..8 {
-        servers.call("/v3/kv/put", &json!({ "key": base64(key.to_string()), "value": value }));
-    }
+    servers.fill(8, 1_000_000);
     let leader = servers.wait_for_leader();
     let follower = 1 - leader;
 
-    let range =
-        post("/v3/kv/range", &json!({ "key": base64("0"), "range_end": base64("8") }).to_string());
+    let json_range = json!({ "key": base64("0"), "range_end": base64("8") }).to_string();
+    let grpc_range = [field(KEY_TAG, b"0"), field(RANGE_END_TAG, b"8")].concat();
     let send_many =
         |server, request: &str| (0..READS).map(|_| servers.send(server, request)).collect();
     let mut redis: Vec<TcpStream> = send_many(leader, "MGET 0 1 2 3 4 5 6 7\r\n");
-    let mut json: Vec<TcpStream> = send_many(follower, &range);
-    // In protobuf, a range has its first key in field 1, and its end in field 2.
-    let range = [field(1, b"0"), field(2, b"8")].concat();
-    let grpc = servers.send(leader, http2::calls("KV/Range", &range, READS as u32));
+    let mut http: Vec<TcpStream> = send_many(follower, &post("/v3/kv/range", &json_range));
+    let grpc = servers.send(leader, http2::calls("KV/Range", &grpc_range, READS as u32));
 
     // Every read gets the beginning of its answer, or a refusal.
     assert_eq!(http2::read_answers(grpc.try_clone().unwrap(), READS).len(), READS);
-    assert_answers_begin_with(&mut redis, &["*8\r\n$1000000", "-TRYAGAIN kv", "-CLUSTERDOWN"]);
-    assert_answers_begin_with(&mut json, &["HTTP/1.1 200", "HTTP/1.1 503"]);
+    let list_of_values = "*8\r\n$1000000";
+    assert_answers_begin_with(&mut redis, &[list_of_values, "-TRYAGAIN kv", "-CLUSTERDOWN"]);
+    assert_answers_begin_with(&mut http, &["HTTP/1.1 200", "HTTP/1.1 503"]);
+
+    // `wait_for_leader` has written the key `ready`.
     assert!(servers.version("ready") > 0, "small reads must still work");
     assert_little_memory(&servers);
 
     // Closing the connections frees the memory.
-    drop((redis, json, grpc));
+    drop((redis, http, grpc));
     wait_until("a large answer", || {
         servers.redis(leader, "MGET 0 1 2 3 4 5 6 7").len() > 8_000_000
     });
@@ -98,8 +96,9 @@ fn a_request_beyond_a_limit_is_refused_before_it_is_decoded() {
     let answer = until_closed(servers.send(0, txn));
     assert!(answer.contains("too many operations in txn request"), "{answer}");
 
-    // Send only the length prefix of a 4 GB message.
-    let long = servers.send(0, http2::calls_with_prefix("KV/Put", &[0, 255, 0, 0, 0], 1));
+    // Send only the prefix of a 4 GB message: a zero for "not compressed", and a big-endian length.
+    let prefix = [0, 0xff, 0, 0, 0];
+    let long = servers.send(0, http2::calls_with_prefix("KV/Put", &prefix, 1));
     assert_eq!(http2::read_answers(long, 1), [http2::Answer::Error]);
     assert_little_memory(&servers);
 }

@@ -8,7 +8,37 @@ use rig::is_installed;
 use crate::http2::{self, field};
 use crate::servers::{Servers, etcdctl, printed, wait_until};
 
-/// The leader has both writes in its log, and cannot tell their outcome.
+/// Longer than a leader keeps leading without hearing from a majority.
+const FOLLOWER_PAUSE: Duration = Duration::from_millis(1500);
+
+/// What `etcdctl` has printed for two concurrent writes.
+struct Outputs {
+    put: String,
+    take_lock: String,
+}
+
+/// Puts `key` and creates `lock` while both followers are paused. The leader logs both writes, but
+/// steps down before it can tell their outcome.
+fn write_while_followers_pause(servers: &Servers, key: &str, lock: &str) -> Outputs {
+    let leader = servers.wait_for_leader();
+    let address = &servers.addresses[leader];
+    let signal_followers = |signal| {
+        for offset in [1, 2] {
+            servers.signal((leader + offset) % 3, signal);
+        }
+    };
+    // `etcdctl txn` reads a comparison and two branches, each ending with an empty line.
+    let create_if_absent = format!("create(\"{lock}\") = \"0\"\n\nput {lock} me\n\n\n");
+
+    signal_followers("STOP");
+    let put = etcdctl(address, &["put", key, "x"], "");
+    let take_lock = etcdctl(address, &["txn"], &create_if_absent);
+    labrt::sleep(FOLLOWER_PAUSE);
+    signal_followers("CONT");
+    Outputs { put: printed(put), take_lock: printed(take_lock) }
+}
+
+/// A repeated put would give its key version 2, and a repeated transaction would find its own lock.
 #[test]
 fn etcdctl_repeats_no_write_with_an_unknown_outcome() {
     if !is_installed("etcdctl") {
@@ -18,25 +48,9 @@ fn etcdctl_repeats_no_write_with_an_unknown_outcome() {
 
     // On a busy machine, the leader may step down before the calls arrive.
     for round in 0..10 {
-        let leader = servers.wait_for_leader();
-        let address = &servers.addresses[leader];
-        let followers = [1, 2].map(|n| (leader + n) % 3);
         let key = format!("key-{round}");
         let lock = format!("lock-{round}");
-
-        // Pause the followers for longer than a leader keeps leading without a majority.
-        for &follower in &followers {
-            servers.signal(follower, "STOP");
-        }
-        let put = etcdctl(address, &["put", &key, "x"], "");
-        let take_lock = format!("create(\"{lock}\") = \"0\"\n\nput {lock} me\n\n\n");
-        let take_lock = etcdctl(address, &["txn"], &take_lock);
-        labrt::sleep(Duration::from_millis(1500));
-        for &follower in &followers {
-            servers.signal(follower, "CONT");
-        }
-        let put = printed(put);
-        let take_lock = printed(take_lock);
+        let Outputs { put, take_lock } = write_while_followers_pause(&servers, &key, &lock);
 
         servers.wait_for_leader();
         assert!(servers.version(&key) <= 1, "written twice: {put}");
@@ -69,16 +83,11 @@ fn an_orderly_stop_finishes_open_grpc_calls() {
     let follower = (leader + 1) % 3;
 
     servers.signal(leader, "STOP");
-    let stream = servers.send(follower, http2::calls("KV/Put", &field(1, b"k"), 1));
-    wait_until("the call", || {
-        let metrics = rig::get(&servers.addresses[follower], "/metrics");
-        metrics.is_some_and(|metrics| metrics.contains("kvd_grpc_calls_total 1"))
-    });
+    let stream = servers.send(follower, http2::calls("KV/Put", &field(http2::KEY_TAG, b"k"), 1));
+    wait_until("the call", || servers.metrics(follower).contains("kvd_grpc_calls_total 1"));
 
     servers.signal(follower, "TERM");
-    servers
-        .rig
-        .wait_until("the stop begins", || servers.rig.log(follower + 1).contains("stopping"));
+    servers.rig.wait_until("the stop begins", || servers.log(follower).contains("stopping"));
 
     // A server that did not wait for its calls would exit during this pause.
     labrt::sleep(Duration::from_millis(400));

@@ -4,6 +4,7 @@
 //! higher by one. `wait_for` polls until its closure returns `Some`.
 
 use std::io::Read as _;
+use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use kvd::client::{Client, Credentials, base64};
 use rig::{Folder, Ports, Process, get};
 use serde_json::{Value, json};
 
-use crate::servers::{Servers, TIMEOUT, wait_for};
+use crate::servers::{Servers, TIMEOUT, wait_for, wait_until};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -37,32 +38,46 @@ fn kv(servers: &Servers, words: &[&str]) -> String {
 #[test]
 fn the_log_names_the_version_and_each_leader() {
     let servers = Servers::start(3);
-    let first = servers.wait_for_leader();
-    let other = (first + 1) % 3;
-    let log = || servers.rig.log(other + 1);
-    let find_announcement = |leader: usize| {
-        let own = if leader == other { " (this server)" } else { "" };
+    let first_leader = servers.wait_for_leader();
+    let [observer, third] = [1, 2].map(|offset| (first_leader + offset) % 3);
+    let is_announced = |leader: usize| {
+        let remark = if leader == observer { " (this server)" } else { "" };
         let id = leader + 1;
-        log().find(&format!("server {id}{own} is the leader in term "))
+        servers.log(observer).contains(&format!("server {id}{remark} is the leader in term "))
     };
 
-    wait_for("the first leader in the log", || find_announcement(first));
-    servers.signal(first, "KILL");
-    wait_for("the next leader in the log", || {
-        find_announcement(other).or(find_announcement((first + 2) % 3))
-    });
+    wait_until("the first leader in the log", || is_announced(first_leader));
+    servers.signal(first_leader, "KILL");
+    wait_until("the next leader in the log", || is_announced(observer) || is_announced(third));
 
-    assert!(log().contains(&format!("kvd {VERSION} starts as server {}", other + 1)), "{}", log());
-    let metrics = get(&servers.addresses[other], "/metrics").unwrap();
+    let log = servers.log(observer);
+    assert!(log.contains(&format!("kvd {VERSION} starts as server {}", observer + 1)), "{log}");
+    let metrics = servers.metrics(observer);
     assert!(metrics.contains(&format!("\nkvd_build_info{{version=\"{VERSION}\"}} 1\n")));
 }
 
 #[test]
 fn a_log_in_json_ends_with_the_reason_in_json() {
+    // The server exits at once, because it lacks `--cluster`.
+    let mut kvd = spawn_kvd("--log json --id 1");
     let mut log = String::new();
-    spawn_kvd("--log json --id 1").child.stderr.take().unwrap().read_to_string(&mut log).unwrap();
+    kvd.child.stderr.take().unwrap().read_to_string(&mut log).unwrap();
+
     let line: Value = serde_json::from_str(&log).unwrap();
     assert!(line["level"] == "error" && log.contains("--cluster"), "{log}");
+}
+
+/// Makes `count` concurrent connections as clients of another cluster, and waits for the refusals.
+fn connect_from_other_cluster(address: &str, count: usize) {
+    let long_name = "x".repeat(64);
+    let options = wire::Options::new(long_name, wire::CLIENT, [(1, address.to_owned())].into());
+    let clients: Vec<_> =
+        (0..count).map(|_| wire::Endpoint::start(options.clone()).unwrap()).collect();
+    for client in clients {
+        wait_until("a refusal", || {
+            client.peers()[0].problem.as_ref().is_some_and(|text| text.contains("refused: cluster"))
+        });
+    }
 }
 
 /// Each refused connection is logged with its cluster's name, so a thousand of them fill the log's
@@ -71,14 +86,8 @@ fn a_log_in_json_ends_with_the_reason_in_json() {
 fn a_server_whose_log_is_not_read_keeps_serving() {
     let mut kvd = spawn_kvd("--id 1 --cluster 1=127.0.0.1:0 --unsafe-memory");
     let address = wait_for_address(&kvd);
-    let options = wire::Options::new("x".repeat(64), wire::CLIENT, [(1, address.clone())].into());
-
-    // Make the thousand connections fifty at a time.
     for _ in 0..20 {
-        let start = |_| wire::Endpoint::start(options.clone()).unwrap();
-        for foreign in (0..50).map(start).collect::<Vec<_>>() {
-            wait_for("a refusal", || foreign.peers()[0].problem.clone()?.find("refused: cluster"));
-        }
+        connect_from_other_cluster(&address, 50);
     }
 
     let mut client = Client::new(vec![address], Duration::from_secs(10));
@@ -98,11 +107,16 @@ fn the_log_explains_why_a_long_pipeline_was_cut_off() {
 
 // ---- The probes ----
 
+#[track_caller]
+fn wait_until_readyz_says(address: SocketAddr, text: &str) {
+    wait_until(text, || get(address, "/readyz").is_some_and(|response| response.contains(text)));
+}
+
 #[test]
 fn a_server_that_waits_to_join_is_alive_and_not_ready() {
     let servers = Servers::start(1);
     let data = servers.rig.data(2);
-    let metrics = servers.rig.addresses[3];
+    let metrics = servers.rig.addresses[3]; // no server 3 is started, so its port is free
     let join = &servers.addresses[0];
     let data = data.display();
     let _kvd = spawn_kvd(&format!("--id 2 --join {join} --data {data} --metrics {metrics}"));
@@ -111,9 +125,9 @@ fn a_server_that_waits_to_join_is_alive_and_not_ready() {
     assert!(get(metrics, "/readyz").unwrap().starts_with("HTTP/1.1 503"));
 
     kv(&servers, &["member", "add", &servers.rig.members([2])]);
-    wait_for("a learner", || get(metrics, "/readyz")?.find("has no vote"));
+    wait_until_readyz_says(metrics, "has no vote");
     kv(&servers, &["member", "promote", "2"]);
-    wait_for("a voter", || get(metrics, "/readyz")?.find("200 OK"));
+    wait_until_readyz_says(metrics, "200 OK");
 }
 
 /// Each of the two servers is a cluster of its own, so both have a leader.
@@ -129,13 +143,10 @@ fn an_expired_certificate_takes_only_its_server_out_of_service() {
     let options = |id| {
         format!("--id {id} --cluster {id}=127.0.0.1:0 --unsafe-memory --tls {}", folder.display())
     };
-    let servers = [format!("{} --metrics {metrics}", options(1)), options(2)]
-        .map(|options| spawn_kvd(&options));
-    let addresses: Vec<String> = servers.iter().map(wait_for_address).collect();
-
-    wait_for("the reason", || {
-        get(metrics, "/readyz")?.find("certificate of this server has expired")
-    });
+    let expired = spawn_kvd(&format!("{} --metrics {metrics}", options(1)));
+    let valid = spawn_kvd(&options(2));
+    let addresses = vec![wait_for_address(&expired), wait_for_address(&valid)];
+    wait_until_readyz_says(metrics, "certificate of this server has expired");
 
     // The client tries server 1 first, and moves on.
     let credentials = Credentials::load(&folder, None).ok();
@@ -172,33 +183,39 @@ fn kv_reports_a_lost_majority() {
     }
 }
 
+/// A command that runs `program` as process 1 of a new PID namespace, as a container would.
+fn as_process_1(program: &str) -> Command {
+    let mut unshare = Command::new("unshare");
+    unshare.args(["--pid", "--fork", "--kill-child", program]);
+    unshare
+}
+
+/// Sends SIGTERM to a program that [`as_process_1`] has started: the only child of `unshare`.
+fn terminate_child_of(unshare: &Process) {
+    let pid = unshare.child.id();
+    let child_pid = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
+    rig::succeeds(Command::new("kill").args(["-TERM", child_pid.trim()]));
+}
+
 /// In a container, the server is process 1, which gets only the signals that it handles.
 #[test]
 fn process_1_obeys_sigterm_before_and_after_it_has_started() {
-    let unshare = ["--pid", "--fork", "--kill-child"];
-    let trial = Command::new("unshare").args(unshare).arg("true").output();
+    let trial = as_process_1("true").output();
     if !trial.is_ok_and(|output| output.status.success()) {
         return println!("SKIPPED: a PID namespace needs unshare and root");
     }
     let servers = rig::Servers::new("kvd-process-1", TIMEOUT);
-    let in_container = || {
-        let mut command = Command::new("unshare");
-        command.args(unshare).arg(env!("CARGO_BIN_EXE_kvd"));
-        command
-    };
+    let kvd = env!("CARGO_BIN_EXE_kvd");
 
-    servers.spawn(1, in_container().args(servers.options(1, 1)));
+    // Server 1 serves, whereas server 2 never finishes its start, because nobody adds it.
+    servers.spawn(1, as_process_1(kvd).args(servers.options(1, 1)));
     let first = servers.listens_at(1).to_string();
-    servers.spawn(
-        2,
-        in_container().args(["--id", "2", "--join", &first, "--data"]).arg(servers.data(2)),
-    );
+    let join = ["--id", "2", "--join", &first, "--data"];
+    servers.spawn(2, as_process_1(kvd).args(join).arg(servers.data(2)));
     servers.wait_until("server 2 waits", || servers.log(2).contains("not a member yet"));
 
     for id in [2, 1] {
-        let parent = servers.process(id).child.id();
-        let kvd = std::fs::read_to_string(format!("/proc/{parent}/task/{parent}/children"));
-        rig::succeeds(Command::new("kill").args(["-TERM", kvd.unwrap().trim()]));
+        terminate_child_of(&servers.process(id));
         assert_eq!(servers.exit_code(id), Some(0), "server {id}");
     }
     assert!(servers.log(1).contains("stopping: transferring leadership"));

@@ -63,7 +63,8 @@ fn parse_rows(text: &str, heading: &str) -> Vec<Row> {
     rows
 }
 
-/// The line of `kvd.toml` for an option of the server, with a placeholder for its value.
+/// The line of `kvd.toml` for an option of the server, such as `id = ID` for `--id ID`. Returns
+/// `None` for `--config`, which names that file.
 fn toml_line(option: &str) -> Option<String> {
     let option = option.trim_start_matches('-');
     Some(match option.split_once(' ') {
@@ -83,16 +84,11 @@ fn render_sections(command: &str, inherited: &[Row], shown: &mut BTreeSet<Row>) 
     let mut page = format!("\n{level} {command}\n\n{about}.\n");
 
     let is_server = command == "kvd";
-    let mut table = Vec::new();
-    let mut shown_before = Vec::new();
-    for row in arguments.iter().filter(|row| !inherited.contains(row)) {
-        let is_option = row.name.starts_with('-');
-        if is_option && !shown.insert(row.clone()) {
-            shown_before.push(format!("`{}`", row.name.split(' ').next().unwrap()));
-        } else {
-            table.push(row);
-        }
-    }
+    let own_rows = arguments.iter().filter(|row| !inherited.contains(row));
+    let (shown_before, table): (Vec<&Row>, Vec<&Row>) =
+        own_rows.partition(|row| shown.contains(*row));
+    let new_options = table.iter().copied().filter(|row| row.name.starts_with('-'));
+    shown.extend(new_options.cloned());
 
     if is_server {
         page += &render_server_options(&table);
@@ -100,9 +96,7 @@ fn render_sections(command: &str, inherited: &[Row], shown: &mut BTreeSet<Row>) 
         page += &render_arguments(&table);
     }
     if !shown_before.is_empty() {
-        let lines: Vec<String> =
-            shown_before.chunks(NAMES_PER_LINE).map(|names| names.join(", ")).collect();
-        page += &format!("\nAs above: {}.\n", lines.join(",\n"));
+        page += &render_back_reference(&shown_before);
     }
 
     // The options of `kvd` itself are those of a server, which not every command takes.
@@ -130,6 +124,14 @@ fn render_arguments(rows: &[&Row]) -> String {
         table += &format!("| `{name}` | {} |\n", escape_cell(about));
     }
     table
+}
+
+/// The sentence that names the options which an earlier section has explained.
+fn render_back_reference(options: &[&Row]) -> String {
+    let names: Vec<String> =
+        options.iter().map(|row| format!("`{}`", row.name.split(' ').next().unwrap())).collect();
+    let lines: Vec<String> = names.chunks(NAMES_PER_LINE).map(|line| line.join(", ")).collect();
+    format!("\nAs above: {}.\n", lines.join(",\n"))
 }
 
 fn escape_cell(text: &str) -> String {
@@ -161,6 +163,7 @@ fn the_file_takes_every_option_in_the_form_that_the_page_shows() {
         let line = line.replace("= ID", "= 1").replace("BYTES", "1").replace("FORMAT", "json");
         fs::write(&file, line.replace("[cluster]", "[cluster]\n1 = \"a:1\"")).unwrap();
         // This method parses the file without requiring the options to be complete.
-        settings.founding(false).unwrap_or_else(|problem| panic!("{problem:#}"));
+        let waits_for_all = false;
+        settings.founding(waits_for_all).unwrap_or_else(|problem| panic!("{problem:#}"));
     }
 }

@@ -90,6 +90,24 @@ impl Servers {
         shell
     }
 
+    /// What a server has logged so far.
+    pub fn log(&self, server: usize) -> String {
+        self.rig.log(server + 1)
+    }
+
+    /// A server's page of metrics, which is empty if the server does not respond.
+    pub fn metrics(&self, server: usize) -> String {
+        rig::get(&self.addresses[server], "/metrics").unwrap_or_default()
+    }
+
+    /// Writes a value of `value_bytes` to each of `count` keys, which are named `0`, `1` and so on.
+    pub fn fill(&self, count: usize, value_bytes: usize) {
+        let value = base64(vec![b'x'; value_bytes]);
+        for key in 0..count {
+            self.call("/v3/kv/put", &json!({ "key": base64(key.to_string()), "value": value }));
+        }
+    }
+
     /// Sends a signal by name, such as `STOP`.
     pub fn signal(&self, server: usize, signal: &str) {
         self.rig.signal(server + 1, signal);

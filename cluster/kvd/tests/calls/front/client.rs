@@ -1,7 +1,7 @@
 //! The client of `kv`, with servers that hang, have no leader, or do not know an outcome.
 
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,48 +16,41 @@ use super::Server;
 /// A successful response with an empty JSON object.
 const EMPTY_OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}";
 
-/// An HTTP server with fixed responses.
+fn response(status: &str, body: &str) -> String {
+    format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+}
+
+fn unavailable(body: &str) -> String {
+    response("503 Service Unavailable", body)
+}
+
+/// An HTTP server with fixed responses. In contrast, [`Server`] is a real kvd.
 struct Mock {
     address: SocketAddr,
+    /// The number of calls that it has received, not counting health checks.
     posts: Arc<AtomicUsize>,
 }
 
 impl Mock {
     /// A server that reports that it is healthy, and gives this answer to each POST.
-    fn healthy(answer: &'static str) -> Mock {
-        Mock::start(EMPTY_OK, Some(answer))
+    fn healthy(answer: &str) -> Mock {
+        Mock::start(EMPTY_OK, answer)
     }
 
     /// A server that accepts connections, and never answers.
     fn hanging() -> Mock {
-        Mock::start(EMPTY_OK, None)
+        let mut open_streams = Vec::new();
+        let address = listen(move |stream| open_streams.push(stream));
+        Mock { address, posts: Arc::default() }
     }
 
-    /// Answers `/health` with `health`, and each POST with `answer`. Without an answer, it hangs.
-    fn start(health: &'static str, answer: Option<&'static str>) -> Mock {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
+    /// A server that answers `/health` with `health`, and each POST with `answer`.
+    fn start(health: &str, answer: &str) -> Mock {
+        let health = health.to_owned();
+        let answer = answer.to_owned();
         let posts = Arc::new(AtomicUsize::new(0));
-        let counted = Arc::clone(&posts);
-        labrt::spawn(move || {
-            let mut open_streams = Vec::new();
-            for stream in listener.incoming() {
-                let mut stream = stream.unwrap();
-                let mut request = [0; 4096];
-                while let Some(answer) = answer
-                    && let Ok(read @ 1..) = stream.read(&mut request)
-                {
-                    let response = if request[..read].starts_with(b"POST") {
-                        counted.fetch_add(1, Ordering::AcqRel);
-                        answer
-                    } else {
-                        health
-                    };
-                    stream.write_all(response.as_bytes()).unwrap();
-                }
-                open_streams.push(stream);
-            }
-        });
+        let counter = Arc::clone(&posts);
+        let address = listen(move |stream| respond(stream, &health, &answer, &counter));
         Mock { address, posts }
     }
 
@@ -66,7 +59,33 @@ impl Mock {
     }
 }
 
-fn client(servers: &[SocketAddr]) -> Client {
+/// Listens on a free port, and passes one connection after the other to `serve`.
+fn listen(mut serve: impl FnMut(TcpStream) + Send + 'static) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    labrt::spawn(move || {
+        for stream in listener.incoming() {
+            serve(stream.unwrap());
+        }
+    });
+    address
+}
+
+/// Answers requests until the client leaves. They are so small that each arrives in one read.
+fn respond(mut stream: TcpStream, health: &str, answer: &str, posts: &AtomicUsize) {
+    let mut request = [0; 4096];
+    while let Ok(length @ 1..) = stream.read(&mut request) {
+        if request[..length].starts_with(b"POST") {
+            posts.fetch_add(1, Ordering::AcqRel);
+            stream.write_all(answer.as_bytes()).unwrap();
+        } else {
+            stream.write_all(health.as_bytes()).unwrap();
+        }
+    }
+}
+
+/// A client that tries these servers in order.
+fn client_of(servers: &[SocketAddr]) -> Client {
     Client::new(servers.iter().map(SocketAddr::to_string).collect(), Duration::from_secs(5))
 }
 
@@ -75,12 +94,9 @@ fn client(servers: &[SocketAddr]) -> Client {
 fn a_client_finds_the_server_that_serves() {
     let server = Server::start(Limits::default());
     let hanging = Mock::hanging();
-    let leaderless = Mock::healthy(
-        "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 30\r\n\r\n\
-         {\"error\": \"kvd: nobody leads\"}",
-    );
+    let leaderless = Mock::healthy(&unavailable(r#"{"error": "kvd: nobody leads"}"#));
 
-    let mut client = client(&[hanging.address, leaderless.address, server.address]);
+    let mut client = client_of(&[hanging.address, leaderless.address, server.address]);
     client.call("/v3/kv/put", &json!({ "key": base64("k"), "value": base64("v") })).unwrap();
 
     assert_eq!(client.server(), server.address.to_string());
@@ -90,29 +106,27 @@ fn a_client_finds_the_server_that_serves() {
 #[test]
 fn a_client_uses_a_server_with_a_full_disk_and_reports_other_reasons() {
     // The client checks a server's health only if it has another one to turn to.
-    let read_with_health = |health| {
-        let first = Mock::start(health, Some(EMPTY_OK));
-        let second = Mock::start(health, Some(EMPTY_OK));
-        client(&[first.address, second.address]).call("/v3/kv/range", &json!({}))
+    let read_with_health = |health: &str| {
+        let first = Mock::start(health, EMPTY_OK);
+        let second = Mock::start(health, EMPTY_OK);
+        client_of(&[first.address, second.address]).call("/v3/kv/range", &json!({}))
     };
 
-    read_with_health(
-        "HTTP/1.1 503 x\r\nContent-Length: 30\r\n\r\n{\"reason\": \"the disk is full\"}",
-    )
-    .unwrap();
+    let disk_full = unavailable(r#"{"reason": "the disk is full"}"#);
+    read_with_health(&disk_full).unwrap();
 
-    let lost = "HTTP/1.1 503 x\r\nContent-Length: 31\r\n\r\n{\"reason\": \"no leader answers\"}";
-    let text = read_with_health(lost).unwrap_err().to_string();
+    let no_leader = unavailable(r#"{"reason": "no leader answers"}"#);
+    let text = read_with_health(&no_leader).unwrap_err().to_string();
     assert!(text.ends_with("is not ready: no leader answers"), "{text}");
 }
 
 #[test]
 fn a_client_sends_no_write_to_a_second_cluster() {
-    let no_leader = "HTTP/1.1 503 x\r\nContent-Length: 22\r\n\r\n{\"cluster\": {\"id\": 7}}";
-    let first = Mock::start(no_leader, Some("")).address;
+    // The first server is not ready, but names its cluster, to which the second does not belong.
+    let first = Mock::start(&unavailable(r#"{"cluster": {"id": 7}}"#), "").address;
     let other = Server::start(Limits::default());
 
-    let put = client(&[first, other.address]).call("/v3/kv/put", &json!({ "key": base64("k") }));
+    let put = client_of(&[first, other.address]).call("/v3/kv/put", &json!({ "key": base64("k") }));
     let is_refused =
         matches!(&put, Err(Error::Unavailable(why)) if why.contains("another cluster"));
     assert!(is_refused, "{put:?}");
@@ -121,12 +135,11 @@ fn a_client_sends_no_write_to_a_second_cluster() {
 /// etcd returns status 503 even for a write that may still take effect.
 #[test]
 fn a_write_with_an_unknown_outcome_is_not_repeated() {
-    let timeout = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 42\r\n\r\n\
-                   {\"error\": \"etcdserver: request timed out\"}";
-    let first = Mock::healthy(timeout);
-    let second = Mock::healthy(timeout);
+    let timed_out = unavailable(r#"{"error": "etcdserver: request timed out"}"#);
+    let first = Mock::healthy(&timed_out);
+    let second = Mock::healthy(&timed_out);
 
-    let mut client = client(&[first.address, second.address]);
+    let mut client = client_of(&[first.address, second.address]);
     let put = client.call("/v3/kv/put", &json!({ "key": base64("k") }));
     assert!(matches!(&put, Err(Error::Unknown(text)) if text.contains("timed out")), "{put:?}");
     assert_eq!(first.post_count(), 1);
@@ -136,10 +149,10 @@ fn a_write_with_an_unknown_outcome_is_not_repeated() {
 /// The user needs to know which server failed, because another one may be fine.
 #[test]
 fn errors_name_the_server() {
-    let failing = Mock::healthy("HTTP/1.1 500 x\r\nContent-Length: 3\r\n\r\nodd").address;
+    let failing = Mock::healthy(&response("500 Internal Server Error", "odd")).address;
     let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     for (server, expected) in [(failing, "odd"), (closed, "refused")] {
-        let error = client(&[server]).call("/v3/kv/range", &json!({})).unwrap_err().to_string();
+        let error = client_of(&[server]).call("/v3/kv/range", &json!({})).unwrap_err().to_string();
         assert!(error.contains(&format!("{server}: ")) && error.contains(expected), "{error}");
     }
 }
@@ -153,7 +166,7 @@ fn chunked_responses_are_read() {
     );
 
     // The second call shows that the first one has consumed its whole response.
-    let mut client = client(&[server.address]);
+    let mut client = client_of(&[server.address]);
     for _ in 0..2 {
         let answer = client.call("/v3/kv/range", &json!({ "key": base64("k") })).unwrap();
         assert_eq!(bytes(&answer["kvs"][0]["value"]), b"bar");

@@ -14,6 +14,10 @@ fn connect(server: &Server) -> Client {
     Client::new(vec![server.address.to_string()], Duration::from_secs(10))
 }
 
+fn put_key(client: &mut Client, key: &str, value: &str) {
+    client.call("/v3/kv/put", &json!({ "key": base64(key), "value": base64(value) })).unwrap();
+}
+
 /// The text of the error, which must say that the request was rejected without any effect.
 fn rejection(outcome: Result<Value, Error>) -> String {
     match outcome {
@@ -42,11 +46,11 @@ const KEYS_PER_ANSWER: usize = 8;
 
 /// Writes the keys `bulk/10` to `bulk/21`, at the revisions 2 to 13. Returns their range.
 fn put_large_range(client: &mut Client) -> Value {
-    let value = base64(vec![b'x'; 1_000_000]);
-    for n in 10..10 + BULK_KEYS {
-        let put = json!({ "key": base64(format!("bulk/{n}")), "value": value });
-        client.call("/v3/kv/put", &put).unwrap();
+    let value = "x".repeat(1_000_000);
+    for suffix in 10..10 + BULK_KEYS {
+        put_key(client, &format!("bulk/{suffix}"), &value);
     }
+    // `0` follows `/` in ASCII, so this range has all keys with the prefix.
     json!({ "key": base64("bulk/"), "range_end": base64("bulk0") })
 }
 
@@ -129,13 +133,13 @@ fn ranges_are_sorted_and_filtered() {
     let mut client = connect(&server);
     // These writes get the revisions 2 to 5, so `a` is created first and modified last.
     for (key, value) in [("a", "2"), ("b", "3"), ("c", "1"), ("a", "2")] {
-        let put = json!({ "key": base64(key), "value": base64(value) });
-        client.call("/v3/kv/put", &put).unwrap();
+        put_key(&mut client, key, value);
     }
 
     for (options, expected) in [
         (json!({ "sort_order": "ASCEND" }), "abc"),
         (json!({ "sort_order": "DESCEND", "limit": 2 }), "cb"),
+        // An enum may also be given by its number, and 2 is DESCEND.
         (json!({ "sort_order": 2, "sort_target": "VALUE" }), "bac"),
         (json!({ "sort_target": "MOD", "keys_only": true }), "bca"),
         (json!({ "min_mod_revision": "4" }), "ac"),
@@ -164,12 +168,12 @@ fn an_empty_key_is_refused() {
     let mut client = connect(&server);
     client.call("/v3/kv/put", &json!({ "key": base64("k") })).unwrap();
 
-    let end = json!({ "range_end": base64([0]) });
+    let without_key = json!({ "range_end": base64([0]) });
     for (path, body) in [
-        ("/v3/kv/deleterange", end.clone()),
-        ("/v3/kv/range", end.clone()),
+        ("/v3/kv/deleterange", without_key.clone()),
+        ("/v3/kv/range", without_key.clone()),
         ("/v3/kv/put", json!({ "value": base64("v") })),
-        ("/v3/kv/txn", json!({ "success": [{ "request_delete_range": end }] })),
+        ("/v3/kv/txn", json!({ "success": [{ "request_delete_range": without_key }] })),
         ("/v3/kv/txn", json!({ "compare": [{ "target": "VERSION" }] })),
     ] {
         assert_eq!(
@@ -213,25 +217,27 @@ fn only_the_current_revision_is_served() {
     let server = Server::start(Limits::default());
     let mut client = connect(&server);
     let put = json!({ "key": base64("k") });
-    let now = number(&client.call("/v3/kv/put", &put).unwrap()["header"]["revision"]) as i64;
+    let current = number(&client.call("/v3/kv/put", &put).unwrap()["header"]["revision"]) as i64;
     let range_at = |revision: i64| json!({ "key": base64("k"), "revision": revision });
 
     // Zero and negative numbers also mean the current revision.
-    for revision in [now, 0, -1] {
+    for revision in [current, 0, -1] {
         assert_eq!(keys(&client.call("/v3beta/kv/range", &range_at(revision)).unwrap()), ["k"]);
     }
 
-    for (revision, problem) in [(now - 1, "has been compacted"), (now + 1, "is a future revision")]
+    for (revision, problem) in
+        [(current - 1, "has been compacted"), (current + 1, "is a future revision")]
     {
         let expected = format!("etcdserver: mvcc: required revision {problem}");
         assert_eq!(rejection(client.call("/v3/kv/range", &range_at(revision))), expected);
     }
 
     // A transaction that writes may not name any revision.
-    let txn = json!({ "success": [{ "request_put": put }, { "request_range": range_at(now) }] });
+    let txn =
+        json!({ "success": [{ "request_put": put }, { "request_range": range_at(current) }] });
     assert!(rejection(client.call("/v3/kv/txn", &txn)).contains("the field revision"));
     assert_eq!(
-        keys(&client.call("/v3/kv/range", &range_at(now)).unwrap()),
+        keys(&client.call("/v3/kv/range", &range_at(current)).unwrap()),
         ["k"],
         "nothing is written"
     );
@@ -254,10 +260,11 @@ fn each_answer_within_a_transaction_has_the_revision_at_its_step() {
     let answer = client.call("/v3/kv/txn", &json!({ "success": steps })).unwrap();
 
     let after = number(&answer["header"]["revision"]);
-    let answers = answer["responses"].as_array().unwrap().iter();
-    let revisions: Vec<_> = answers
-        .flat_map(|answer| answer.as_object().unwrap().values())
-        .map(|answer| number(&answer["header"]["revision"]))
+    // Each response is wrapped in an object, whose only field names its kind.
+    let wrappers = answer["responses"].as_array().unwrap().iter();
+    let revisions: Vec<_> = wrappers
+        .flat_map(|wrapper| wrapper.as_object().unwrap().values())
+        .map(|response| number(&response["header"]["revision"]))
         .collect();
     // The deletion finds nothing, so the put is the first step that changes the revision.
     assert_eq!(revisions, [after - 1, after - 1, after, after]);
@@ -311,7 +318,7 @@ fn each_target_of_a_comparison_selects_its_field() {
     let mut client = connect(&server);
     // These writes get the revisions 2 to 4, so all three numbers of `k` differ.
     for key in ["other", "k", "k"] {
-        client.call("/v3/kv/put", &json!({ "key": base64(key), "value": base64("v") })).unwrap();
+        put_key(&mut client, key, "v");
     }
 
     let mut holds = |compare: &Value| {

@@ -1,7 +1,6 @@
 //! HTTP, as its common clients and proxies use it.
 //!
 //! `server.ask` sends raw bytes on a new connection, and returns all that arrives until it closes.
-//! The usual body is `{"key":"Zm9v"}`, which has 14 bytes and names the key `foo` in base64.
 
 use std::io::{Read as _, Write as _};
 
@@ -9,26 +8,44 @@ use kvd::front::Limits;
 
 use super::Server;
 
+/// A valid body of 14 bytes for a put or a range. It names the key `foo` in base64.
+const BODY: &str = r#"{"key":"Zm9v"}"#;
+
+/// Joins the lines of a request's head, and appends the empty line and the body.
+fn request(head: &[&str], body: &str) -> String {
+    format!("{}\r\n\r\n{body}", head.join("\r\n"))
+}
+
+#[track_caller]
+fn assert_status(server: &Server, request: &str, status: &str) {
+    let answer = server.ask(request);
+    assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{request}: {answer}");
+}
+
 #[test]
 fn requests_have_the_forms_of_rfc_9112() {
     let server = Server::start(Limits::default());
-    let end = "Connection: close\r\n\r\n";
-    let post = "POST /v3/kv/range HTTP/1.1\r\nContent-Length: ";
-    for (request, answer) in [
-        (format!("GET /livez HTTP/1.1\r\n{end}"), "HTTP/1.1 200 OK"),
+    for (first_line, status) in [
+        ("GET /livez HTTP/1.1", "200 OK"),
         // Empty lines before a request, a proxy's absolute URL, and HAProxy's health check.
-        (format!("\r\n\r\nGET /livez HTTP/1.1\r\n{end}"), "HTTP/1.1 200 OK"),
-        (format!("GET http://kvd:7001/livez HTTP/1.1\r\n{end}"), "HTTP/1.1 200 OK"),
-        (format!("OPTIONS / HTTP/1.0\r\n{end}"), "HTTP/1.1 200 OK"),
-        (format!("GET /unknown HTTP/1.1\r\n{end}"), "HTTP/1.1 404"),
-        // A length has only digits, and may be repeated only with the same value.
-        (format!("{post}+14\r\n\r\n{{\"key\":\"Zm9v\"}}"), "HTTP/1.1 400"),
-        (format!("{post}14\r\nContent-Length: 2\r\n\r\n{{\"key\":\"Zm9v\"}}"), "HTTP/1.1 400"),
-        (format!("{post}14\r\nContent-Length: 14\r\n{end}{{\"key\":\"Zm9v\"}}"), "HTTP/1.1 200 OK"),
+        ("\r\n\r\nGET /livez HTTP/1.1", "200 OK"),
+        ("GET http://kvd:7001/livez HTTP/1.1", "200 OK"),
+        ("OPTIONS / HTTP/1.0", "200 OK"),
+        ("GET /unknown HTTP/1.1", "404"),
     ] {
-        let found = server.ask(&request);
-        assert!(found.starts_with(answer), "{request}: {found}");
+        assert_status(&server, &request(&[first_line, "Connection: close"], ""), status);
     }
+}
+
+#[test]
+fn a_length_has_only_digits_and_may_be_repeated_only_with_the_same_value() {
+    let server = Server::start(Limits::default());
+    let post = "POST /v3/kv/range HTTP/1.1";
+    let length = "Content-Length: 14";
+
+    assert_status(&server, &request(&[post, "Content-Length: +14"], BODY), "400");
+    assert_status(&server, &request(&[post, length, "Content-Length: 2"], BODY), "400");
+    assert_status(&server, &request(&[post, length, length, "Connection: close"], BODY), "200 OK");
 }
 
 /// The next answer on the connection begins where the headers end.
@@ -63,9 +80,10 @@ fn expect_100_continue_is_answered() {
         assert_eq!(answer, expected);
 
         // The body arrives in two pieces, which must not cause another interim answer.
-        stream.write_all(b"{\"key\":").unwrap();
+        let (first_half, second_half) = BODY.as_bytes().split_at(BODY.len() / 2);
+        stream.write_all(first_half).unwrap();
         labrt::sleep(std::time::Duration::from_millis(20));
-        stream.write_all(b"\"Zm9v\"}").unwrap();
+        stream.write_all(second_half).unwrap();
         let mut rest = vec![0; 4096];
         let read = stream.read(&mut rest).unwrap();
         assert!(rest[..read].starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&rest));
@@ -75,9 +93,8 @@ fn expect_100_continue_is_answered() {
 #[test]
 fn a_body_that_is_too_long_is_refused_before_it_is_sent() {
     let server = Server::start(Limits::default());
-    let long =
-        "POST /v3/kv/put HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 99999999\r\n\r\n";
-    assert!(server.ask(long).starts_with("HTTP/1.1 413"));
+    let head = ["POST /v3/kv/put HTTP/1.1", "Expect: 100-continue", "Content-Length: 99999999"];
+    assert_status(&server, &request(&head, ""), "413");
 }
 
 /// The head of a request with chunks, without the empty line that ends it.
@@ -86,10 +103,11 @@ const CHUNKED_PUT: &str = "POST /v3/kv/put HTTP/1.1\r\nTransfer-Encoding: Chunke
 #[test]
 fn a_body_may_come_in_chunks() {
     let server = Server::start(Limits { request_bytes: 100_000, ..Limits::default() });
-    // Two chunks, the first with an extension, and then a trailer.
-    let chunks = "3;x=y\r\n{\"k\r\nB\r\ney\":\"Zm9v\"}\r\n0\r\nTrailer: z\r\n\r\n";
-    let put = format!("{CHUNKED_PUT}\r\n{chunks}");
-    let range = "POST /v3/kv/range HTTP/1.0\r\nContent-Length: 14\r\n\r\n{\"key\":\"Zm9v\"}";
+    // Each chunk begins with its length in hexadecimal. The first also has an extension, `x=y`.
+    let (first, second) = BODY.split_at(3);
+    let chunks = format!("3;x=y\r\n{first}\r\nB\r\n{second}\r\n0\r\n");
+    let put = format!("{CHUNKED_PUT}\r\n{chunks}Trailer: z\r\n\r\n");
+    let range = request(&["POST /v3/kv/range HTTP/1.0", "Content-Length: 14"], BODY);
 
     // Send the request byte by byte first, and then in one piece.
     let mut stream = server.connect();

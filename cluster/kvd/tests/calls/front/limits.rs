@@ -11,7 +11,7 @@ use kvd::front::Limits;
 
 use super::{Server, until_closed};
 use crate::http2;
-use crate::redis::exchange;
+use crate::redis::{exchange, exchange_raw};
 
 /// Redis' command SET for a value of this many bytes.
 fn set_command(key: &str, value_bytes: usize) -> String {
@@ -21,8 +21,7 @@ fn set_command(key: &str, value_bytes: usize) -> String {
 
 /// The frames that begin an HTTP/2 connection and read the key `k` over gRPC.
 fn grpc_read_of_k() -> Vec<u8> {
-    const KEY_FIELD: u8 = 1;
-    http2::calls("KV/Range", &http2::field(KEY_FIELD, b"k"), 1)
+    http2::calls("KV/Range", &http2::field(http2::KEY_TAG, b"k"), 1)
 }
 
 // ---- Connections ----
@@ -32,8 +31,7 @@ fn connections_are_limited() {
     let server = Server::start(Limits { connections: 3, ..Limits::default() });
     let mut admitted: Vec<TcpStream> = (0..3).map(|_| server.connect()).collect();
 
-    let mut refused = server.connect();
-    refused.write_all(b"PING\r\n").unwrap();
+    let mut refused = server.send(b"PING\r\n");
     let answer = until_closed(&mut refused);
     assert_eq!(answer, "-ERR max number of clients reached\r\n");
 
@@ -45,11 +43,7 @@ fn connections_are_limited() {
 
     // A client that leaves frees its place.
     admitted.pop();
-    let began = labrt::now();
-    while !server.serves() {
-        assert!(began.elapsed() < Duration::from_secs(20), "the closed connection still counts");
-        labrt::sleep(Duration::from_millis(50));
-    }
+    rig::wait_until("a free place", Duration::from_secs(20), || server.serves());
 }
 
 /// However many silent connections are open, a connection that identifies itself is accepted: it
@@ -60,8 +54,8 @@ fn silent_connections_are_closed_in_favour_of_new_ones() {
     // These exceed the limit and the 100 spare connections beyond it.
     let mut silent: Vec<TcpStream> = (0..400).map(|_| server.connect()).collect();
 
-    let mut peer = server.connect();
-    peer.write_all(&wire::MAGIC).unwrap();
+    // These bytes begin the protocol between servers, which then waits for a hello.
+    let mut peer = server.send(wire::MAGIC);
     let began = labrt::now();
     assert_eq!(until_closed(&mut peer), "", "wire closes the connection if no hello arrives");
     assert!(began.elapsed() > Duration::from_secs(1), "the peer was refused immediately");
@@ -74,8 +68,7 @@ fn silent_connections_are_closed_in_favour_of_new_ones() {
 fn silent_clients_get_tcp_keepalive_probes() {
     let server = Server::start(Limits::default());
     let mut stream = server.connect();
-    stream.write_all(b"PING\r\n").unwrap();
-    stream.read_exact(&mut [0; "+PONG\r\n".len()]).unwrap();
+    exchange(&mut stream, "PING", "+PONG");
 
     // The timer counts down from 300 s, and a busy machine may have used up some of that.
     let time_left = keepalive_timer(server.address.port(), stream.local_addr().unwrap().port());
@@ -134,8 +127,7 @@ fn a_grpc_client_that_does_not_read_is_disconnected() {
     // The value is larger than the initial window of 64 KiB.
     assert_eq!(server.ask(set_command("k", 99_999) + "QUIT\r\n"), "+OK\r\n+OK\r\n");
 
-    let mut stream = server.connect();
-    stream.write_all(&grpc_read_of_k()).unwrap();
+    let mut stream = server.send(grpc_read_of_k());
     assert_eq!(http2::read_answers(stream.try_clone().unwrap(), 1), [http2::Answer::Message]);
     until_closed(&mut stream);
 }
@@ -229,33 +221,33 @@ fn a_request_beyond_the_memory_budget_is_refused() {
 
     // These two clients will lose a transaction with their connection, so they must not be told
     // to simply send the command again.
-    let in_transactions = ["MULTI\r\n", "WATCH k\r\n"].map(|command| {
-        let mut stream = server.connect();
-        stream.write_all(command.as_bytes()).unwrap();
-        stream.read_exact(&mut [0; "+OK\r\n".len()]).unwrap();
-        stream
-    });
+    let mut in_multi = server.connect();
+    exchange(&mut in_multi, "MULTI", "+OK");
+    let mut watching = server.connect();
+    exchange(&mut watching, "WATCH k", "+OK");
 
     // Use up the budget with a request that is never completed.
-    let mut stalled = server.connect();
-    stalled.write_all(&set.as_bytes()[..4000]).unwrap();
+    let _stalled = server.send(&set[..4000]);
     assert!(server.ask("GET /readyz HTTP/1.0\r\n\r\n").starts_with("HTTP/1.1 200"));
 
     // Send all requests before reading any answer, so that they wait at the same time.
-    let put = format!("POST /v3/kv/put HTTP/1.1\r\nContent-Length: 5000\r\n\r\n{:5000}", "{}");
-    let refused = [(&set, "-TRYAGAIN"), (&put, "HTTP/1.1 503")].map(|(request, kind)| {
-        let mut stream = server.connect();
-        stream.write_all(request.as_bytes()).unwrap();
-        (stream, kind)
-    });
-    let aborted = in_transactions.map(|mut stream| {
-        stream.write_all(set.as_bytes()).unwrap();
-        (stream, "-EXECABORT")
-    });
-    for (mut stream, kind) in refused.into_iter().chain(aborted) {
-        let answer = until_closed(&mut stream);
-        assert!(answer.starts_with(kind) && answer.contains("is used up"), "{answer}");
-    }
+    let padded_body = format!("{:5000}", "{}");
+    let put = format!("POST /v3/kv/put HTTP/1.1\r\nContent-Length: 5000\r\n\r\n{padded_body}");
+    let redis = server.send(&set);
+    let http = server.send(put);
+    in_multi.write_all(set.as_bytes()).unwrap();
+    watching.write_all(set.as_bytes()).unwrap();
+
+    assert_refused_for_memory(redis, "-TRYAGAIN");
+    assert_refused_for_memory(http, "HTTP/1.1 503");
+    assert_refused_for_memory(in_multi, "-EXECABORT");
+    assert_refused_for_memory(watching, "-EXECABORT");
+}
+
+#[track_caller]
+fn assert_refused_for_memory(mut stream: TcpStream, error_kind: &str) {
+    let answer = until_closed(&mut stream);
+    assert!(answer.starts_with(error_kind) && answer.contains("is used up"), "{answer}");
 }
 
 /// Many clients request much data and do not read it. The answers in memory must stay below the
@@ -266,8 +258,7 @@ fn answers_that_nobody_reads_are_limited() {
     let limits = Limits { buffered_bytes, patience: Duration::from_secs(2), ..Limits::default() };
     let server = Server::start(limits);
     let mut stream = server.connect();
-    stream.write_all(set_command("big", 1_000_000).as_bytes()).unwrap();
-    stream.read_exact(&mut [0; "+OK\r\n".len()]).unwrap();
+    exchange_raw(&mut stream, &set_command("big", 1_000_000), "+OK\r\n");
 
     // 100 clients with 7 MB each. The operating system buffers a part of this.
     let mut greedy: Vec<TcpStream> = (0..100).map(|_| server.connect()).collect();
@@ -276,13 +267,10 @@ fn answers_that_nobody_reads_are_limited() {
     }
     assert!(server.serves());
 
-    // A busy machine needs some time for 700 MB of answers.
-    let began = labrt::now();
-    // Two connections stay: that of the writer, and the one that sends this request.
-    while server.client_count() > 2 {
-        assert!(began.elapsed() < Duration::from_secs(60), "some clients were not disconnected");
-        labrt::sleep(Duration::from_millis(100));
-    }
+    // Two connections stay: that of the writer, and the one that asks for the count. A busy machine
+    // needs some time for 700 MB of answers.
+    let timeout = Duration::from_secs(60);
+    rig::wait_until("the greedy clients are disconnected", timeout, || server.client_count() <= 2);
 
     for stream in &mut greedy {
         let mut answer = Vec::new();

@@ -52,6 +52,13 @@ impl Server {
         stream
     }
 
+    /// Sends `request` on a new connection, and leaves the answer for the caller to read.
+    fn send(&self, request: impl AsRef<[u8]>) -> TcpStream {
+        let mut stream = self.connect();
+        stream.write_all(request.as_ref()).unwrap();
+        stream
+    }
+
     /// Sends `request` on a new connection. Returns everything that arrives until the server closes
     /// the connection.
     fn ask(&self, request: impl AsRef<[u8]>) -> String {

@@ -157,20 +157,24 @@ fn unsupported_commands_are_refused() {
     }
 }
 
-/// The commands share one store, so each sees the effects of those before it.
 #[test]
-fn small_commands() {
+fn a_single_key_is_written_inspected_and_deleted() {
     let server = Server::start(Limits::default());
     let stream = &mut server.connect();
 
-    // Single keys. A nil list in place of a command gets no answer.
+    // A nil list in place of a command gets no answer.
     let city = bulk("New York");
     let nil_and_get = format!("{NIL_LIST}\r\nGET city");
     pipeline(stream, &[(r#"SET city "New York""#, "+OK"), (&nil_and_get, &city)]);
     pipeline(stream, &[("TYPE city", "+string"), ("TYPE none", "+none")]);
     pipeline(stream, &[("GETDEL city", &city), ("GETDEL city", NIL)]);
+}
 
-    // Several keys.
+#[test]
+fn several_keys_are_written_listed_and_flushed() {
+    let server = Server::start(Limits::default());
+    let stream = &mut server.connect();
+
     pipeline(
         stream,
         &[
@@ -183,12 +187,22 @@ fn small_commands() {
     exchange(stream, "SCAN 0 MATCH c* COUNT 10", &list(&[&bulk("0"), &strings(&["c"])]));
     exchange(stream, "INCRBY a +5", NOT_AN_INTEGER);
     pipeline(stream, &[("FLUSHALL", "+OK"), ("DBSIZE", ":0")]);
-
-    // Information about the server.
-    exchange(stream, "COMMAND GETKEYS mset a 1 b 2", &strings(&["a", "b"]));
     exchange(stream, "INFO keyspace", &bulk("# Keyspace\r\n"));
+}
 
-    // A transaction may contain UNWATCH, but may not rename its client.
+#[test]
+fn the_server_describes_its_commands() {
+    let server = Server::start(Limits::default());
+    let stream = &mut server.connect();
+    exchange(stream, "COMMAND GETKEYS mset a 1 b 2", &strings(&["a", "b"]));
+    exchange(stream, "COMMAND COUNT", ":41");
+}
+
+#[test]
+fn a_transaction_may_contain_unwatch_but_may_not_rename_its_client() {
+    let server = Server::start(Limits::default());
+    let stream = &mut server.connect();
+
     pipeline(
         stream,
         &[
@@ -207,8 +221,6 @@ fn small_commands() {
             ("CLIENT GETNAME", NIL),
         ],
     );
-
-    exchange(stream, "COMMAND COUNT", ":41");
 }
 
 #[test]

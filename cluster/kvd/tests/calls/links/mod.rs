@@ -1,5 +1,13 @@
 //! What the manual teaches, over encrypted, distant and narrow links: every command that uses the
 //! network, and every client protocol. The tests check only results, not how long they take.
+//!
+//! Each server of a [`Site`] is behind two proxies, which impose the conditions of a [`Setting`]:
+//!
+//! ```text
+//!   clients ─────── proxy (for_clients) ──┐
+//!                                         ├── server
+//!   other servers ─ proxy (for_servers) ──┘
+//! ```
 
 mod commands;
 mod protocols;
@@ -13,8 +21,10 @@ use rig::{Conditions, Proxy};
 /// The longest wait for a start, or for the next byte.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The edges of what docs/reference/limits.md supports: the delay, and a KiB's time at 8 Mbit/s.
+/// The longest delay that docs/reference/limits.md supports.
 const DELAY: Duration = Duration::from_millis(250);
+
+/// The time for a KiB at 8 Mbit/s, the lowest bandwidth that it supports.
 const PER_KIB: Duration = Duration::from_micros(1024);
 
 /// How long a reader pauses. This is long enough for a server to fill its socket's buffer.
@@ -31,13 +41,13 @@ struct Setting {
     for_servers: Conditions,
 }
 
-/// Runs all parts in all these settings concurrently, because they mostly wait.
-fn run(settings: &[Setting]) {
+/// Runs all checks in all these settings concurrently, because they mostly wait.
+fn check_everything(settings: &[Setting]) {
     let mut tasks = Vec::new();
     for &setting in settings {
-        for part in [commands::check_kvd, commands::check_service, protocols::check_all] {
+        for check in [commands::check_kvd, commands::check_service, protocols::check_all] {
             labrt::sleep(PAUSE / 2); // so that not all servers start at once
-            tasks.push((setting, labrt::spawn(move || part(setting))));
+            tasks.push((setting, labrt::spawn(move || check(setting))));
         }
     }
 
@@ -53,7 +63,7 @@ fn run(settings: &[Setting]) {
 #[test]
 fn everything_works_with_tls_and_a_reader_that_pauses() {
     let for_clients = Conditions { pause: PAUSE, ..Conditions::default() };
-    run(&[Setting { has_tls: true, for_clients, ..Setting::default() }]);
+    check_everything(&[Setting { has_tls: true, for_clients, ..Setting::default() }]);
 }
 
 #[test]
@@ -63,7 +73,7 @@ fn everything_works_over_every_supported_link() {
     let far = Conditions { delay: DELAY, per_kib: PER_KIB, ..Conditions::default() };
     let near_reader = Conditions { pause: PAUSE, ..near };
     let far_reader = Conditions { pause: PAUSE, ..far };
-    run(&[
+    check_everything(&[
         Setting { has_tls: false, for_clients: near_reader, for_servers: near },
         Setting { has_tls: false, for_clients: far_reader, for_servers: near },
         Setting { has_tls: true, for_clients: far_reader, for_servers: near },
@@ -86,8 +96,8 @@ fn retry_while_unsettled(mut attempt: impl FnMut() -> String) -> String {
 /// Three servers of kvd or of the service, the addresses of two more, and the links to them.
 struct Site {
     rig: rig::Servers,
-    /// `kvd`, or `service serve`.
-    server: &'static str,
+    /// The command that starts a server: `kvd`, or `service serve`.
+    serve_command: &'static str,
     setting: Setting,
     /// Indexed by id, so the first element is unused.
     links: Vec<Links>,
@@ -99,25 +109,31 @@ struct Links {
     from_clients: Proxy,
 }
 
-impl Site {
-    fn start(server: &'static str, setting: Setting) -> Site {
-        let rig = rig::Servers::new("links", TIMEOUT);
-        let link = |id: usize, conditions| {
+impl Links {
+    fn start(server: SocketAddr, setting: Setting) -> Links {
+        let start_proxy = |conditions| {
             let proxy = Proxy::start();
-            proxy.set_target(rig.addresses[id]);
+            proxy.set_target(server);
             proxy.set(conditions);
             proxy
         };
-        let links = (0..=MAX_ID)
-            .map(|id| Links {
-                from_servers: link(id, setting.for_servers),
-                from_clients: link(id, setting.for_clients),
-            })
-            .collect();
-        let site = Site { rig, server, setting, links };
+        Links {
+            from_servers: start_proxy(setting.for_servers),
+            from_clients: start_proxy(setting.for_clients),
+        }
+    }
+}
 
-        let all = site.rig.members(1..=MAX_ID).parse().unwrap();
-        daemon::certs::create(&site.rig.folder.join("certs"), &all, 1).unwrap();
+impl Site {
+    /// Starts all proxies and the servers 1 to 3, and waits until those are ready.
+    fn start(serve_command: &'static str, setting: Setting) -> Site {
+        let rig = rig::Servers::new("links", TIMEOUT);
+        let links = (0..=MAX_ID).map(|id| Links::start(rig.addresses[id], setting)).collect();
+        let site = Site { rig, serve_command, setting, links };
+
+        let all_servers = site.rig.members(1..=MAX_ID).parse().unwrap();
+        let valid_days = 1;
+        daemon::certs::create(&site.rig.folder.join("certs"), &all_servers, valid_days).unwrap();
 
         let members = [1, 2, 3].map(|id| site.member(id)).join(",");
         for id in 1..=3 {
@@ -131,7 +147,7 @@ impl Site {
 
     /// A command line, with the option for TLS if it is on.
     fn command(&self, line: &str) -> Command {
-        let mut command = commands::program(&format!("{line} {}", self.tls_option()));
+        let mut command = commands::parse_command(&format!("{line} {}", self.tls_option()));
         command.current_dir(&*self.rig.folder);
         command
     }
@@ -147,9 +163,9 @@ impl Site {
 
     /// Starts a server with these further options.
     fn serve(&self, id: usize, options: &str) {
-        let server = self.server;
+        let serve = self.serve_command;
         let address = self.rig.addresses[id];
-        let line = format!("{server} --id {id} --data {id} --listen {address} {options}");
+        let line = format!("{serve} --id {id} --data {id} --listen {address} {options}");
         self.rig.spawn(id, &mut self.command(&line));
     }
 
@@ -162,9 +178,9 @@ impl Site {
     /// Servers bypass their proxies if those would have no effect.
     fn member(&self, id: usize) -> String {
         let is_near = self.setting.for_servers == Conditions::default();
-        let inner =
+        let for_servers =
             if is_near { self.rig.addresses[id] } else { self.links[id].from_servers.address };
-        format!("{id}={inner}/{}", self.address(id))
+        format!("{id}={for_servers}/{}", self.address(id))
     }
 
     /// The first three servers, as a client lists them.

@@ -13,7 +13,7 @@ use rustls::{ClientConnection, StreamOwned};
 use serde_json::{Value, json};
 
 use super::{PAUSE, Setting, Site, TIMEOUT, retry_while_unsettled};
-use crate::http2::{self, field};
+use crate::http2::{self, KEY_TAG, VALUE_TAG, field};
 use crate::servers::{etcdctl, printed};
 
 /// So many answers of 1 MiB are more than the buffers of a socket hold.
@@ -40,7 +40,7 @@ fn connect(site: &Site, id: usize, protocol: Option<&str>) -> Box<dyn Stream> {
 }
 
 /// Sends `first`, and `later` once the answers have begun to arrive.
-fn send(stream: Box<dyn Stream>, first: &[u8], later: &[u8]) -> impl Read + use<> {
+fn send_overlapping(stream: Box<dyn Stream>, first: &[u8], later: &[u8]) -> impl Read + use<> {
     let mut stream = BufReader::new(stream);
     stream.get_mut().write_all(first).unwrap();
     stream.fill_buf().unwrap();
@@ -49,13 +49,13 @@ fn send(stream: Box<dyn Stream>, first: &[u8], later: &[u8]) -> impl Read + use<
     stream
 }
 
-/// [`send`] for text. Returns all that arrives until the server closes the connection.
+/// [`send_overlapping`] for text. Returns all that arrives until the connection closes.
 fn exchange(stream: Box<dyn Stream>, first: &str, later: &str) -> String {
-    std::io::read_to_string(send(stream, first.as_bytes(), later.as_bytes())).unwrap()
+    std::io::read_to_string(send_overlapping(stream, first.as_bytes(), later.as_bytes())).unwrap()
 }
 
 /// Redis' command SET, as libraries encode it.
-fn set(key: char, value: &str) -> String {
+fn set_command(key: char, value: &str) -> String {
     format!("*3\r\n$3\r\nSET\r\n$1\r\n{key}\r\n${}\r\n{value}\r\n", value.len())
 }
 
@@ -74,7 +74,7 @@ pub fn check_all(setting: Setting) {
     let large = "L".repeat(1 << 20);
     let medium = "m".repeat(100_000);
     let stored = retry_while_unsettled(|| {
-        exchange(connect(site, site.wait_for_leader(), None), &set('l', &large), "QUIT\r\n")
+        exchange(connect(site, site.wait_for_leader(), None), &set_command('l', &large), "QUIT\r\n")
     });
     assert_eq!(stored, "+OK\r\n+OK\r\n");
 
@@ -96,13 +96,14 @@ pub fn check_all(setting: Setting) {
 
 fn check_redis(site: &Site, large: &str, medium: &str) {
     let gets = "GET l\r\n".repeat(ANSWERS);
-    let later = set('m', medium) + "STRLEN m\r\nQUIT\r\n";
+    let later = set_command('m', medium) + "STRLEN m\r\nQUIT\r\n";
     let answers = retry_while_unsettled(|| {
         exchange(connect(site, site.wait_for_follower(), None), &gets, &later)
     });
 
     let values = format!("${}\r\n{large}\r\n", large.len()).repeat(ANSWERS);
     let expected = values + "+OK\r\n:100000\r\n+OK\r\n";
+    // `assert_eq!` would print megabytes, so the message leaves the large values out.
     assert!(answers == expected, "Redis: {}", answers.replace('L', ""));
 }
 
@@ -124,45 +125,45 @@ fn check_http(site: &Site, large: &str, medium: &str) {
 }
 
 fn check_grpc(site: &Site, large: &str, medium: &str) {
-    let mut ranges = http2::calls("KV/Range", &field(1, b"l"), ANSWERS as u32);
-    ranges.extend(http2::open_windows(1 << 30, ANSWERS as u32));
-    // The put must fit into one frame of 16 KiB.
-    let put = [field(1, b"m"), field(2, &medium.as_bytes()[..12_000])].concat();
-    // A client's streams have the odd numbers, and each range has used one.
-    let next_stream = 2 * ANSWERS as u32 + 1;
-    let put = http2::call("KV/Put", &http2::with_prefix(&put), next_stream);
+    let range_count = ANSWERS as u32;
+    let mut ranges = http2::calls("KV/Range", &field(KEY_TAG, b"l"), range_count);
+    ranges.extend(http2::open_windows(http2::WIDE_WINDOW, range_count));
 
-    let outcome = retry_while_unsettled(|| {
-        let sizes = http2::read_sizes(
-            send(connect(site, site.wait_for_leader(), Some("h2")), &ranges, &put),
-            ANSWERS + 1,
-        );
-        let values = sizes.iter().filter(|bytes| **bytes > large.len()).count();
-        // A failed call has no message. The words "try again" ask for another attempt.
-        if sizes.contains(&0) { "an error: try again".to_owned() } else { values.to_string() }
+    // The put must fit into one frame of 16 KiB.
+    let message = [field(KEY_TAG, b"m"), field(VALUE_TAG, &medium.as_bytes()[..12_000])].concat();
+    // A client's streams have the odd numbers, and each range has used one.
+    let next_stream = 2 * range_count + 1;
+    let put = http2::call("KV/Put", &http2::with_prefix(&message), next_stream);
+
+    // A call that fails, as during an election, has no message. All calls are then repeated.
+    let sizes = rig::wait_for("a calm cluster", TIMEOUT, || {
+        let connection = connect(site, site.wait_for_leader(), Some("h2"));
+        let sizes = http2::read_sizes(send_overlapping(connection, &ranges, &put), ANSWERS + 1);
+        (!sizes.contains(&0)).then_some(sizes)
     });
-    assert_eq!(outcome, ANSWERS.to_string(), "gRPC");
+    let large_answers = sizes.iter().filter(|&&size| size > large.len()).count();
+    assert_eq!(large_answers, ANSWERS, "gRPC");
 }
 
 fn check_etcdctl(site: &Site, large: &str) {
-    let file = |name: &str| site.rig.folder.join(name).display().to_string();
-    let tls = [("cacert", "ca.pem"), ("cert", "client.pem"), ("key", "client.key")];
-    let tls = tls.map(|(option, name)| format!("--{option}={}/{name}", file("certs")));
-    let tls: Vec<&str> =
-        if site.setting.has_tls { tls.iter().map(String::as_str).collect() } else { Vec::new() };
-    let run = |id, words: &[&str], input| {
-        printed(etcdctl(&site.address(id), &[&tls, words].concat(), input))
-    };
+    let put = || run_etcdctl(site, site.wait_for_leader(), &["put", "l2"], large);
+    assert!(retry_while_unsettled(put).starts_with("OK"));
 
-    assert!(
-        retry_while_unsettled(|| run(site.wait_for_leader(), &["put", "l2"], large))
-            .starts_with("OK")
-    );
-    assert!(
-        retry_while_unsettled(|| run(site.wait_for_follower(), &["get", "l2"], "")).contains(large)
-    );
-    let saved = retry_while_unsettled(|| {
-        run(site.wait_for_follower(), &["snapshot", "save", &file("backup")], "")
-    });
+    let get = || run_etcdctl(site, site.wait_for_follower(), &["get", "l2"], "");
+    assert!(retry_while_unsettled(get).contains(large));
+
+    let file = site.rig.folder.join("backup").display().to_string();
+    let save = || run_etcdctl(site, site.wait_for_follower(), &["snapshot", "save", &file], "");
+    let saved = retry_while_unsettled(save);
     assert!(saved.contains("Snapshot saved"), "{saved}");
+}
+
+/// Runs `etcdctl` against server `id`, with TLS if the site has it, and returns all that it prints.
+fn run_etcdctl(site: &Site, id: usize, words: &[&str], input: &str) -> String {
+    let certs = site.rig.folder.join("certs").display().to_string();
+    let ca = format!("--cacert={certs}/ca.pem");
+    let cert = format!("--cert={certs}/client.pem");
+    let key = format!("--key={certs}/client.key");
+    let tls_options: &[&str] = if site.setting.has_tls { &[&ca, &cert, &key] } else { &[] };
+    printed(etcdctl(&site.address(id), &[tls_options, words].concat(), input))
 }
