@@ -15,7 +15,9 @@ struct Part;
 
 #[derive(Serialize, Deserialize)]
 struct Wanted {
+    /// The backup to continue, or `None` to begin a new one.
     backup: Option<u64>,
+    /// The offset of the part, in bytes.
     from: u64,
 }
 
@@ -44,6 +46,23 @@ fn start_with_follower() -> (Servers, usize) {
     (servers, follower)
 }
 
+/// Asks a follower for three backups, and returns how many it has delivered. Returns `None` if an
+/// RPC fails or there is an election, because the round then proves nothing.
+fn count_backups_from_follower(servers: &Servers, endpoint: &wire::Endpoint) -> Option<usize> {
+    let term = servers.term();
+    let follower = servers.wait_for_follower() as u32;
+
+    // One request would not be enough, because other calls are forwarded from the second one on.
+    let mut delivered = 0;
+    for _ in 0..3 {
+        let reply = endpoint.end(follower).call::<Part>(&Wanted { backup: None, from: 0 }).ok()?;
+        if reply.is_ok() {
+            delivered += 1;
+        }
+    }
+    (servers.term() == term).then_some(delivered)
+}
+
 /// A leader that is deposed during a download is a follower when the next part is requested. If it
 /// forwarded that request, the new leader would not have the backup.
 #[test]
@@ -53,13 +72,8 @@ fn a_follower_does_not_forward_requests_for_a_backup() {
     let options = kvd::members::options_for_client(&mut client, "kvd".into(), None);
     let endpoint = wire::Endpoint::for_operator(options.unwrap()).unwrap();
 
-    // Other calls are forwarded from the second one on. A round starts over after an election.
     let backups_made = servers.wait_for("a round of requests in one term", || {
-        let term = servers.term();
-        let follower = servers.wait_for_follower();
-        let ask = |_| endpoint.end(follower as u32).call::<Part>(&Wanted { backup: None, from: 0 });
-        let replies = (0..3).map(ask).collect::<Result<Vec<_>, _>>().ok()?;
-        (servers.term() == term).then(|| replies.iter().flatten().count())
+        count_backups_from_follower(&servers, &endpoint)
     });
     assert_eq!(backups_made, 0);
 }

@@ -27,37 +27,43 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The running clients.
 pub struct Load {
-    recorder: Recorder<Input, Output>,
-    stop: Arc<AtomicBool>,
-    answered: Arc<AtomicUsize>,
+    shared: Arc<Shared>,
     clients: Vec<JoinHandle<()>>,
+}
+
+/// What the clients' threads share with the test.
+struct Shared {
+    servers: Vec<SharedAddress>,
+    recorder: Recorder<Input, Output>,
+    stop: AtomicBool,
+    /// The number of operations that have succeeded.
+    answered: AtomicUsize,
 }
 
 /// Starts `count` clients. All times come from one monotonic clock.
 pub fn start(servers: &[SharedAddress], count: usize) -> Load {
     let began = labrt::now();
-    let recorder = Recorder::with_clock(move || began.elapsed().as_nanos() as u64);
-    let stop = Arc::new(AtomicBool::new(false));
-    let answered = Arc::new(AtomicUsize::new(0));
-    let clients = (0..count)
-        .map(|client| {
-            let recorder = recorder.clone();
-            let stop = Arc::clone(&stop);
-            let servers = servers.to_vec();
-            let answered = Arc::clone(&answered);
-            labrt::spawn(move || use_store(client, &servers, &recorder, &stop, &answered))
-        })
-        .collect();
-    Load { recorder, stop, answered, clients }
+    let shared = Arc::new(Shared {
+        servers: servers.to_vec(),
+        recorder: Recorder::with_clock(move || began.elapsed().as_nanos() as u64),
+        stop: AtomicBool::new(false),
+        answered: AtomicUsize::new(0),
+    });
+    let spawn_client = |client| {
+        let shared = Arc::clone(&shared);
+        labrt::spawn(move || run_client(client, &shared))
+    };
+    let clients = (0..count).map(spawn_client).collect();
+    Load { shared, clients }
 }
 
 impl Load {
     /// Waits until the clients have [`ANSWERS_MIN`] further answers, for at most 20 s, and returns
     /// whether they have them. Earlier answers cannot show what the last fault has done.
     pub fn wait_for_answers(&self) -> bool {
-        let wanted = self.answered.load(Ordering::Acquire) + ANSWERS_MIN;
+        let wanted = self.shared.answered.load(Ordering::Acquire) + ANSWERS_MIN;
         for _ in 0..MAX_POLLS {
-            if self.answered.load(Ordering::Acquire) >= wanted {
+            if self.shared.answered.load(Ordering::Acquire) >= wanted {
                 return true;
             }
             labrt::sleep(POLL_INTERVAL);
@@ -67,11 +73,11 @@ impl Load {
 
     /// Stops the clients and returns the recorded operations.
     pub fn finish(self) -> Vec<Operation<Input, Output>> {
-        self.stop.store(true, Ordering::Release);
+        self.shared.stop.store(true, Ordering::Release);
         for client in self.clients {
             client.join().expect("a client does not panic");
         }
-        self.recorder.take()
+        self.shared.recorder.take()
     }
 }
 
@@ -99,13 +105,8 @@ fn random_input(value: String, version: u64) -> Input {
 }
 
 /// Runs the client with this number until `stop` is set.
-fn use_store(
-    client: usize,
-    servers: &[SharedAddress],
-    recorder: &Recorder<Input, Output>,
-    stop: &AtomicBool,
-    answered: &AtomicUsize,
-) {
+fn run_client(client: usize, shared: &Shared) {
+    let Shared { servers, recorder, stop, answered } = shared;
     let mut history = recorder.client();
     let mut connection: Option<Connection> = None;
     let mut server = client % servers.len();
@@ -128,7 +129,9 @@ fn use_store(
         match execute(&mut history, gateway, input) {
             Ok(output) => {
                 answered.fetch_add(1, Ordering::AcqRel);
-                version = output.found.map_or(version, |(_, version)| version);
+                if let Some((_value, read_version)) = output.found {
+                    version = read_version;
+                }
             }
             Err(error) => {
                 if let Error::Unknown(_) = error {
@@ -147,19 +150,18 @@ pub fn execute(
     input: Input,
 ) -> Result<Output, Error> {
     let (path, body) = request(&input);
-    let is_read = input.op == Op::Get;
-    let is_txn = matches!(input.op, Op::PutVersion(..));
+    let op = input.op.clone();
 
     let call = history.call(input);
-    let answer = gateway.call_here(path, &body);
-    match &answer {
-        Ok(answer) => call.returned(output(is_txn, answer)),
+    let outcome = gateway.call_here(path, &body).map(|answer| parse_output(&op, &answer));
+    match &outcome {
+        Ok(output) => call.returned(output.clone()),
         Err(Error::Rejected(reason)) => panic!("the request is rejected: {reason}"),
         // A read changes nothing, so only a write can have an unknown outcome.
-        Err(Error::Unknown(_)) if !is_read => call.unknown(),
+        Err(Error::Unknown(_)) if op != Op::Get => call.unknown(),
         Err(_) => call.did_not_happen(),
     }
-    answer.map(|answer| output(is_txn, &answer))
+    outcome
 }
 
 /// The path and the body of the gateway's call for an operation.
@@ -178,11 +180,14 @@ fn request(input: &Input) -> (&'static str, Value) {
 }
 
 /// Converts the gateway's answer into the model's terms.
-fn output(is_txn: bool, answer: &Value) -> Output {
+fn parse_output(op: &Op, answer: &Value) -> Output {
     let found = answer["kvs"].get(0).map(|entry| {
         let value = String::from_utf8(bytes(&entry["value"])).expect("texts only");
         (value, number(&entry["version"]))
     });
-    let done = !is_txn || answer["succeeded"] == true;
+    let done = match op {
+        Op::Get | Op::Put(_) => true,
+        Op::PutVersion(..) => answer["succeeded"] == true,
+    };
     Output { done, found, revision: number(&answer["header"]["revision"]) }
 }

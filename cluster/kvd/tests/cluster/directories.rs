@@ -1,7 +1,8 @@
 //! Data directories that change under a running server, and crashes at points where the manual
 //! assumes a clean stop. Renaming a directory stands in for mounting a volume, which needs root.
 //!
-//! `servers.put` and `servers.has` write and read a key through the given server.
+//! Servers are named by id. `servers.run` starts one, and `servers.move_data_aside` kills it and
+//! takes its directory away. `servers.put` and `servers.has` write and read a key through it.
 
 use std::path::Path;
 use std::process::Command;
@@ -220,10 +221,11 @@ fn a_copied_id_does_not_stop_the_real_server() {
     servers.put(1, "old");
     servers.wait_until_all_are_ready();
 
-    // The impostor has the address and the files of machine 4, and claims id 3.
+    // The new machine has an address and files of its own, but claims id 3.
+    let new_machine = 4;
     servers.kill(3);
-    let listen = servers.addresses[4].to_string();
-    run_as(&servers, 4, 3, &["--listen", &listen, "--join", &servers.join_addresses(3)]);
+    let listen = servers.addresses[new_machine].to_string();
+    run_as(&servers, new_machine, 3, &["--listen", &listen, "--join", &servers.join_addresses(3)]);
     for id in 1..=2 {
         servers.wait_for_log(id, "give it an id of its own");
     }

@@ -30,9 +30,36 @@ pub struct Setup {
     pub id: u32,
     /// As for `--cluster`.
     pub members: String,
+    /// The data directory.
     pub data: PathBuf,
+    /// Where the server records its events, as for `--record`.
     pub record: PathBuf,
     pub bug: Option<Bug>,
+}
+
+impl Setup {
+    /// The server's configuration. It names no data directory, because the disk is substituted.
+    fn server_config(&self) -> daemon::config::Config {
+        let daemon::config::Members(members) = self.members.parse().unwrap();
+        daemon::config::Config {
+            id: self.id,
+            members,
+            name: "kvd".to_owned(),
+            data: None,
+            listen: vec![([127, 0, 0, 1], 0).into()],
+            log_bytes: 100_000,
+            tls: None,
+            record: Some(self.record.clone()),
+        }
+    }
+
+    /// Opens the log in a directory that loses unsynced data. `is_leader` tracks the server's role.
+    fn open_disk(&self, is_leader: Arc<AtomicBool>) -> labrt::Persister {
+        let syncs = syncs_with_bug(self.bug, is_leader);
+        let folder = Arc::new(PowerFolder::open(&self.data, syncs).unwrap());
+        let small_files = wal::Options { file_bytes: 100_000, ..wal::Options::default() };
+        wal::open_on(folder, small_files).unwrap()
+    }
 }
 
 /// A planted bug, which the tests must detect.
@@ -55,8 +82,8 @@ pub enum Disturbance {
     Slow { min_micros: u64, max_micros: u64 },
     /// Whether writes block until further notice.
     Hanging(bool),
-    /// The write with this number, counted from 1, and all later writes fail. If the number is
-    /// even, the error is a full disk.
+    /// The write with this number, counted from 1, and all later writes fail. So that random
+    /// schedules cover both errors, an even number gives a full disk, and an odd one an I/O error.
     Failing(u64),
 }
 
@@ -75,35 +102,20 @@ fn a_server_in_a_process() {
     daemon::logs::start(daemon::logs::Form::Text);
 
     let leads = Arc::new(AtomicBool::new(false));
-    let syncs = syncs_with_bug(setup.bug, Arc::clone(&leads));
-    let options = wal::Options { file_bytes: 100_000, ..wal::Options::default() };
-    let folder = Arc::new(PowerFolder::open(&setup.data, syncs).unwrap());
-    let persister = wal::open_on(folder, options).unwrap();
-
-    let daemon::config::Members(members) = setup.members.parse().unwrap();
-    let server = daemon::config::Config {
-        id: setup.id,
-        members,
-        name: "kvd".to_owned(),
-        data: None,
-        listen: vec![([127, 0, 0, 1], 0).into()],
-        log_bytes: 100_000,
-        tls: None,
-        record: Some(setup.record),
-    };
+    let disk = setup.open_disk(Arc::clone(&leads));
+    let server = setup.server_config();
 
     // Open the connections as kvd would, and then substitute the disk and the client ends.
-    let mut ground = daemon::open(&server, wal::AfterSync::default(), BTreeMap::new()).unwrap();
-    let forges_heartbeats = setup.bug == Some(Bug::ReadWithoutMajority);
-    let wrap = |peer: ClientEnd| {
-        if forges_heartbeats { ClientEnd::new(Arc::new(HeartbeatForger { peer })) } else { peer }
-    };
-    let disk = persister.clone();
-    ground.options.persister = persister;
-    ground.options.peers = ground.options.peers.into_iter().map(wrap).collect();
+    let mut resources = daemon::open(&server, wal::AfterSync::default(), BTreeMap::new()).unwrap();
+    resources.options.persister = disk.clone();
+    if setup.bug == Some(Bug::ReadWithoutMajority) {
+        for peer in &mut resources.options.peers {
+            *peer = ClientEnd::new(Arc::new(HeartbeatForger { peer: peer.clone() }));
+        }
+    }
 
     let config = Config { server, metrics: None, access: None };
-    let started = kvd::server::start_on(&config, Limits::default(), Arc::default(), ground);
+    let started = kvd::server::start_on(&config, Limits::default(), Arc::default(), resources);
     let (front, service) = started.unwrap();
     println!("server {} listens at {}", setup.id, front.address().unwrap());
 
@@ -122,7 +134,7 @@ fn a_server_in_a_process() {
 /// The syncs that a server with this bug executes. `is_leader` tracks its role.
 fn syncs_with_bug(bug: Option<Bug>, is_leader: Arc<AtomicBool>) -> Syncs {
     match bug {
-        Some(Bug::NoDirectorySync) => Syncs { names: false, ..Syncs::default() },
+        Some(Bug::NoDirectorySync) => Syncs { saves_names: false, ..Syncs::default() },
         Some(Bug::ReplyBeforeSync) => Syncs {
             is_awaited: Arc::new(move || !is_leader.load(Ordering::Relaxed)),
             ..Syncs::default()

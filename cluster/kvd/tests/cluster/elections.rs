@@ -8,7 +8,7 @@ use kvd::client::{Client, base64, number};
 use serde_json::json;
 
 use crate::number_from_env;
-use crate::processes::{Cluster, Program};
+use crate::processes::{Cluster, id_of};
 
 /// How the leader fails.
 #[derive(Clone, Copy)]
@@ -28,7 +28,16 @@ impl Outage {
     }
 }
 
-/// Waits until another server leads and has executed a write.
+/// Whether `server`, to which `client` is connected, claims to lead and then executes a write.
+fn serves_as_leader(client: &mut Client, server: usize) -> bool {
+    let Ok(status) = client.call_here("/v3/maintenance/status", &json!({})) else { return false };
+    let id = id_of(server) as u64;
+    let put = json!({ "key": base64("probe"), "value": base64("x") });
+    number(&status["leader"]) == id && client.call_here("/v3/kv/put", &put).is_ok()
+}
+
+/// Waits until another server leads and has executed a write. The wait is what the test measures,
+/// so this polls every millisecond.
 fn wait_for_successor(cluster: &Cluster, old_leader: usize) {
     let began = labrt::now();
     let others: Vec<usize> = (0..cluster.len()).filter(|server| *server != old_leader).collect();
@@ -36,15 +45,10 @@ fn wait_for_successor(cluster: &Cluster, old_leader: usize) {
         Client::new(vec![cluster.address(*server).to_string()], Duration::from_secs(5))
     };
     let mut clients: Vec<Client> = others.iter().map(client).collect();
-    let put = json!({ "key": base64("probe"), "value": base64("x") });
 
     loop {
-        for (server, client) in others.iter().zip(&mut clients) {
-            let Ok(status) = client.call_here("/v3/maintenance/status", &json!({})) else {
-                continue;
-            };
-            let leads = number(&status["leader"]) == *server as u64 + 1;
-            if leads && client.call_here("/v3/kv/put", &put).is_ok() {
+        for (&server, client) in others.iter().zip(&mut clients) {
+            if serves_as_leader(client, server) {
                 return;
             }
         }
@@ -78,7 +82,7 @@ fn measure_failover(cluster: &Cluster, outage: Outage) -> Duration {
 #[test]
 fn another_server_leads_soon() {
     let count = number_from_env("CLUSTER_ELECTIONS").unwrap_or(5) as usize;
-    let cluster = Cluster::running(Program::Kvd, 3);
+    let cluster = Cluster::start(3);
     for outage in [Outage::Crash, Outage::Pause] {
         let signal = outage.signal();
         let mut times: Vec<Duration> =

@@ -3,6 +3,7 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::os::unix::process::CommandExt as _;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -42,26 +43,36 @@ fn an_unprivileged_user_serves_and_restores_on_a_volume_of_root() {
 
     // The build directory may be closed to other users.
     fs::copy(KVD, folder.join("kvd")).unwrap();
-    // Creates a volume that belongs to root but is writable for all, and a command for `nobody`.
-    let kvd_as_nobody = |volume: &str| {
-        let mut command = Command::new(folder.join("kvd"));
-        fs::create_dir_all(folder.join(volume)).unwrap();
-        fs::set_permissions(folder.join(volume), Permissions::from_mode(0o2777)).unwrap();
-        command.uid(NOBODY).gid(NOBODY).current_dir(&*folder);
-        command
-    };
-    let serve_and_stop = |volume: &str| {
-        let servers = Servers::start("volumes", TIMEOUT, |servers| {
-            let options = ["--id", "1", "--cluster", &servers.members([1]), "--data", volume];
-            servers.spawn(1, kvd_as_nobody(volume).args(options));
-        });
-        wait_until_ready(servers.addresses[1], TIMEOUT);
-        servers.signal(1, "TERM");
-        assert_eq!(servers.exit_code(1), Some(0));
-    };
+    create_volume(&folder.join("first"));
+    serve_and_stop(&folder, "first");
 
-    serve_and_stop("first");
+    create_volume(&folder.join("second"));
     let options = ["--id", "1", "--cluster", "1=127.0.0.1:1", "--data", "second"];
-    succeeds(kvd_as_nobody("second").args(["restore", "first"]).args(options));
-    serve_and_stop("second");
+    succeeds(kvd_as_nobody(&folder).args(["restore", "first"]).args(options));
+    serve_and_stop(&folder, "second");
+}
+
+/// Creates a directory that belongs to root, is writable for all, and passes its group on.
+fn create_volume(path: &Path) {
+    const SET_GROUP_ID: u32 = 0o2000;
+    fs::create_dir_all(path).unwrap();
+    fs::set_permissions(path, Permissions::from_mode(SET_GROUP_ID | 0o777)).unwrap();
+}
+
+/// A command that runs the copy of kvd in `folder` without privileges.
+fn kvd_as_nobody(folder: &Path) -> Command {
+    let mut command = Command::new(folder.join("kvd"));
+    command.uid(NOBODY).gid(NOBODY).current_dir(folder);
+    command
+}
+
+/// Checks that a server on this volume becomes ready, and stops cleanly.
+fn serve_and_stop(folder: &Path, volume: &str) {
+    let servers = Servers::start("volumes", TIMEOUT, |servers| {
+        let options = ["--id", "1", "--cluster", &servers.members([1]), "--data", volume];
+        servers.spawn(1, kvd_as_nobody(folder).args(options));
+    });
+    wait_until_ready(servers.addresses[1], TIMEOUT);
+    servers.signal(1, "TERM");
+    assert_eq!(servers.exit_code(1), Some(0));
 }

@@ -10,10 +10,19 @@ use std::time::Duration;
 use kvd::client::{Client, base64, number};
 use serde_json::{Value, json};
 
+use crate::processes::LOG_BYTES;
+
 /// The longest time for an election, a start, or a change.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Adds kvd's commands to [`rig::Servers`], which owns the processes and their logs.
+/// The exit code of a failed `kv` command, and of a server that refuses its data directory.
+pub const EXIT_REFUSED: i32 = 2;
+
+/// Tests that move a server never start the one with this id, so its address is free for them.
+pub const SPARE: usize = 5;
+
+/// Adds kvd's commands to [`rig::Servers`], which owns the processes and their logs. Its items,
+/// such as `kill`, `log`, `data` and `addresses`, are available here through `Deref`.
 pub struct Servers {
     pub rig: rig::Servers,
     /// One end of an open connection. Its port accepts no connections, and no other test can bind
@@ -34,7 +43,7 @@ impl Deref for Servers {
 /// Starts a server with the files of server `id`, and with `claimed` as its `--id`.
 pub fn run_as(servers: &rig::Servers, id: usize, claimed: usize, options: &[&str]) {
     let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
-    kvd.args(options).args(["--id", &claimed.to_string(), "--log-bytes", "100000", "--data"]);
+    kvd.args(options).args(["--id", &claimed.to_string(), "--log-bytes", LOG_BYTES, "--data"]);
     servers.spawn(id, kvd.arg(servers.data(id)));
 }
 
@@ -147,26 +156,22 @@ impl Servers {
     /// The command `kv member` with these arguments, which is killed after a minute.
     pub fn member_command(&self, words: &[&str]) -> Command {
         let mut command = Command::new("timeout");
-        command.args([
-            "60",
-            env!("CARGO_BIN_EXE_kv"),
-            "--servers",
-            &self.running_addresses().join(","),
-            "member",
-        ]);
-        command.args(words);
+        command.args(["60", env!("CARGO_BIN_EXE_kv")]);
+        command.args(["--servers", &self.running_addresses().join(",")]);
+        command.arg("member").args(words);
         command
     }
 
     /// Runs `kv member …`, and returns its output.
-    pub fn member(&self, words: &[&str]) -> String {
+    pub fn kv_member(&self, words: &[&str]) -> String {
         rig::succeeds(&mut self.member_command(words))
     }
 
     /// Runs `kv member …`, which must fail. Returns the reason.
     pub fn member_error(&self, words: &[&str]) -> String {
         let Output { status, stdout, stderr } = self.member_command(words).output().unwrap();
-        assert_eq!(status.code(), Some(2), "{words:?}: {}", String::from_utf8_lossy(&stdout));
+        let printed = String::from_utf8_lossy(&stdout);
+        assert_eq!(status.code(), Some(EXIT_REFUSED), "{words:?}: {printed}");
         String::from_utf8_lossy(&stderr).into_owned()
     }
 
@@ -189,7 +194,7 @@ impl Servers {
 
     /// The ids in the output of `kv member list`.
     pub fn member_ids(&self) -> Vec<String> {
-        let list = self.member(&["list"]);
+        let list = self.kv_member(&["list"]);
         list.lines().filter_map(|line| line.split_once('=')).map(|(id, _)| id.to_owned()).collect()
     }
 }

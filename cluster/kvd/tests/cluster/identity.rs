@@ -3,7 +3,6 @@
 //!
 //! [`Cluster`] numbers its servers from 0, whereas their ids in options and messages start at 1.
 
-use std::ffi::OsStr;
 use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -15,7 +14,7 @@ use labrt::random_u64;
 use serde_json::json;
 
 use crate::disks::copy_files;
-use crate::processes::{Cluster, Program, followers_of};
+use crate::processes::{Cluster, followers_of, id_of};
 use crate::protocols::get;
 
 /// The exit code of a server that refuses its data directory.
@@ -29,6 +28,12 @@ fn put_random_key(cluster: &Cluster) -> String {
     key
 }
 
+#[track_caller]
+fn assert_mentions(text: &str, phrase: &str) {
+    assert!(text.contains(phrase), "{text}");
+}
+
+/// Checks that reads through `server` find all these keys.
 fn assert_has(cluster: &Cluster, server: usize, keys: &[String]) {
     let mut client = cluster.client_of(&[server]);
     for key in keys {
@@ -48,11 +53,9 @@ fn replace_files(folder: &Path, source: &Path) {
 
 /// Waits until a server exits because of a data directory mismatch. Returns its log.
 fn wait_for_mismatch_exit(cluster: &Cluster, server: usize) -> String {
-    assert_eq!(
-        cluster.rig.process(server + 1).exit_code(Duration::from_secs(20)),
-        Some(EXIT_MISMATCH)
-    );
-    cluster.rig.log(server + 1)
+    let code = cluster.rig.process(id_of(server)).exit_code(Duration::from_secs(20));
+    assert_eq!(code, Some(EXIT_MISMATCH));
+    cluster.log(server)
 }
 
 #[test]
@@ -69,7 +72,7 @@ fn the_data_directory_of_another_cluster_is_refused() {
     cluster.start_server(wrong);
 
     let log = wait_for_mismatch_exit(&cluster, wrong);
-    assert!(log.contains("belong to different clusters"), "{log}");
+    assert_mentions(&log, "belong to different clusters");
     for server in (0..3).filter(|server| *server != wrong) {
         assert_has(&cluster, server, &keys);
     }
@@ -103,7 +106,7 @@ fn a_stale_data_directory_is_refused() {
     cluster.start_server(other);
     cluster.start_server(stale);
     let log = wait_for_mismatch_exit(&cluster, stale);
-    assert!(log.contains("this data directory is stale, or was replaced"), "{log}");
+    assert_mentions(&log, "this data directory is stale, or was replaced");
 
     cluster.start_server(leader);
     cluster.wait_for_leader();
@@ -113,7 +116,7 @@ fn a_stale_data_directory_is_refused() {
 /// A server that has lost its disk must not report that it has recovered before it really has.
 #[test]
 fn a_server_with_a_new_disk_does_not_report_recovery_too_early() {
-    let cluster = Cluster::running(Program::Kvd, 3);
+    let cluster = Cluster::start(3);
     let empty = cluster.wait_for_follower();
     let keys = [put_random_key(&cluster)];
 
@@ -123,15 +126,11 @@ fn a_server_with_a_new_disk_does_not_report_recovery_too_early() {
 
     // Poll without a pause, so that even a brief wrong report is noticed.
     let began = labrt::now();
-    loop {
-        let refilling = !get(cluster.address(empty), "/metrics").contains("\nkvd_refilling 0\n");
-        let has_recovered = cluster.rig.log(empty + 1).contains("has recovered the log");
-        if !refilling {
-            assert!(has_recovered, "the server reported its recovery too early");
-            break;
-        }
+    while !get(cluster.address(empty), "/metrics").contains("\nkvd_refilling 0\n") {
         assert!(began.elapsed() < Duration::from_secs(30), "the server did not recover");
     }
+    let has_recovered = cluster.log(empty).contains("has recovered the log");
+    assert!(has_recovered, "the server reported its recovery too early");
     assert_has(&cluster, empty, &keys);
 }
 
@@ -147,12 +146,17 @@ struct Failure {
     text: String,
 }
 
-/// Runs a command of kvd that is expected to fail.
-fn run_failing(words: &[&OsStr], options: &[&str]) -> Failure {
-    let kvd = env!("CARGO_BIN_EXE_kvd");
-    let output =
-        Command::new("timeout").args(["10", kvd]).args(words).args(options).output().unwrap();
-    assert!(!output.status.success(), "{words:?} succeeds");
+/// The program kvd with a time limit, because a server that wrongly starts would never exit.
+fn kvd() -> Command {
+    let mut command = Command::new("timeout");
+    command.args(["10", env!("CARGO_BIN_EXE_kvd")]);
+    command
+}
+
+/// Runs a command that is expected to fail.
+fn run_failing(command: &mut Command) -> Failure {
+    let output = command.output().unwrap();
+    assert!(!output.status.success(), "{command:?} succeeds");
     Failure {
         code: output.status.code(),
         text: String::from_utf8_lossy(&output.stderr).into_owned(),
@@ -161,8 +165,9 @@ fn run_failing(words: &[&OsStr], options: &[&str]) -> Failure {
 
 /// Runs a restore that is expected to fail, and returns its message.
 fn restore_error(backup: &Path, data_dir: &Path) -> String {
-    let words = ["restore".as_ref(), backup.as_os_str(), "--data".as_ref(), data_dir.as_ref()];
-    run_failing(&words, &SERVER_1_OPTIONS).text
+    let mut restore = kvd();
+    restore.arg("restore").arg(backup).arg("--data").arg(data_dir).args(SERVER_1_OPTIONS);
+    run_failing(&mut restore).text
 }
 
 /// What `kvd check` prints about a data directory.
@@ -173,7 +178,7 @@ fn output_of_check(data_dir: &Path) -> String {
 
 /// Starts a server with options that do not match its data directory. Returns its error message.
 fn start_error(folder: &Path, options: &[&str]) -> String {
-    let Failure { code, text } = run_failing(&["--data".as_ref(), folder.as_ref()], options);
+    let Failure { code, text } = run_failing(kvd().arg("--data").arg(folder).args(options));
     assert_eq!(code, Some(EXIT_MISMATCH), "{text}");
     text
 }
@@ -187,18 +192,18 @@ fn options_that_do_not_match_the_data_directory_are_refused() {
 
     // Other members.
     let text = start_error(&cluster.data_dir(0), &["--id", "1", "--cluster", "1=127.0.0.1:0"]);
-    assert!(text.contains("a cluster of the servers 1, 2, 3, and --cluster lists 1."), "{text}");
+    assert_mentions(&text, "a cluster of the servers 1, 2, 3, and --cluster lists 1.");
     assert!(text.contains("the command `members`") && text.contains("`restore`"), "{text}");
 
     // Another id.
     let text = start_error(&cluster.data_dir(0), &["--id", "2", "--cluster", three]);
-    assert!(text.contains("belongs to server 1, and this is server 2"), "{text}");
-    assert!(text.contains("from a copy of one directory, or to open a backup, use the"), "{text}");
+    assert_mentions(&text, "belongs to server 1, and this is server 2");
+    assert_mentions(&text, "from a copy of one directory, or to open a backup, use the");
 
     // Another name for the cluster.
     let text =
         start_error(&cluster.data_dir(0), &["--id", "1", "--cluster", three, "--name", "staging"]);
-    assert!(text.contains(r#"the cluster "kvd", and this server to "staging""#), "{text}");
+    assert_mentions(&text, r#"the cluster "kvd", and this server to "staging""#);
 }
 
 /// If all servers made this mistake, they would bootstrap an empty cluster and hide the real data.
@@ -211,7 +216,7 @@ fn an_empty_directory_above_or_below_the_data_is_refused() {
     let data = cluster.data_dir(0);
     for wrong in [data.parent().unwrap(), &data.join("data")] {
         let text = start_error(wrong, &SERVER_1_OPTIONS);
-        assert!(text.contains("has the data of a server: correct --data"), "{text}");
+        assert_mentions(&text, "has the data of a server: correct --data");
     }
 }
 
@@ -239,9 +244,9 @@ fn an_incomplete_copy_is_refused() {
 
     let incomplete = "was copied incompletely: its log ends with entry";
     let text = start_error(&cluster.data_dir(0), &SERVER_1_OPTIONS);
-    assert!(text.contains(incomplete), "{text}");
+    assert_mentions(&text, incomplete);
     let text = restore_error(&cluster.data_dir(0), &cluster.file("new"));
-    assert!(text.contains(incomplete), "{text}");
+    assert_mentions(&text, incomplete);
 }
 
 /// The server's disk was replaced, and the others went down before it could recover from them.
@@ -269,7 +274,7 @@ fn a_directory_without_data_is_not_a_usable_backup() {
 fn backups_and_restores_exclude_each_other() {
     let cluster = Cluster::start(3);
     put_random_key(&cluster);
-    let member = |server: usize| format!("{}={}", server + 1, cluster.address(server));
+    let member = |server: usize| format!("{}={}", id_of(server), cluster.address(server));
     let members = [0, 1, 2].map(member).join(",");
     let backup = cluster.file("backup");
     let new = cluster.file("new");
@@ -281,14 +286,13 @@ fn backups_and_restores_exclude_each_other() {
         file.lock().unwrap();
         file
     });
-    let words = ["backup".as_ref(), backup.as_os_str()];
-    let text = run_failing(&words, &["--cluster", &members]).text;
-    assert!(text.contains("another backup is being written to"), "{text}");
+    let text = run_failing(kvd().arg("backup").arg(&backup).args(["--cluster", &members])).text;
+    assert_mentions(&text, "another backup is being written to");
 
     let folder = cluster.data_dir(0);
     cluster.stop(0);
     let text = restore_error(&folder, &new);
-    assert!(text.contains("another `restore` is running"), "{text}");
+    assert_mentions(&text, "another `restore` is running");
 
     drop(locks);
     // Files that interrupted commands have left behind do not block the next attempt.
@@ -314,13 +318,7 @@ fn files_of_another_user_are_reported() {
         chown(entry.path(), Some(if is_log { root } else { nobody }), None).unwrap();
     }
 
-    let output = Command::new("timeout")
-        .args(["10", env!("CARGO_BIN_EXE_kvd"), "--data"])
-        .arg(&folder)
-        .args(SERVER_1_OPTIONS)
-        .uid(nobody)
-        .output()
-        .unwrap();
-    let text = String::from_utf8_lossy(&output.stderr);
-    assert!(text.contains("to the user of the server (chown -R)"), "{text}");
+    let text =
+        run_failing(kvd().arg("--data").arg(&folder).args(SERVER_1_OPTIONS).uid(nobody)).text;
+    assert_mentions(&text, "to the user of the server (chown -R)");
 }

@@ -52,6 +52,7 @@ use std::time::Duration;
 use labrt::Mutex;
 use porcupine::{Budget, Options, Verdict, check_operations};
 use processes::{Cluster, Program};
+use schedule::runs_to_cover;
 use tester::nemesis::Schedule;
 
 /// The number of concurrent clients.
@@ -61,6 +62,23 @@ const CLIENTS: usize = 5;
 fn number_from_env(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
     Some(text.parse().unwrap_or_else(|_| panic!("{name} must be a number, not {text:?}")))
+}
+
+fn schedule_from_env() -> Option<Schedule> {
+    let path = std::env::var("CLUSTER_SCHEDULE").ok()?;
+    let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
+    Some(Schedule::from_json(&text).unwrap_or_else(|error| panic!("{path}: {error}")))
+}
+
+/// The kinds of faults that `CLUSTER_FAULTS` names, or all of them if it is not set.
+fn fault_kinds_from_env() -> Vec<&'static str> {
+    let chosen = std::env::var("CLUSTER_FAULTS").ok();
+    let mut kinds = schedule::KINDS.to_vec();
+    if let Some(names) = &chosen {
+        kinds.retain(|kind| names.split(',').any(|name| name == *kind));
+    }
+    assert!(!kinds.is_empty(), "CLUSTER_FAULTS={chosen:?} selects none of {:?}", schedule::KINDS);
+    kinds
 }
 
 /// The combined results of all runs.
@@ -87,6 +105,23 @@ impl Total {
         self.unknown += outcome.unknown;
         self.done += 1;
     }
+
+    fn print(&self, elapsed: Duration) {
+        let Total { done, operations, unknown, occurred, .. } = self;
+        println!(
+            "{done} runs in {:.0} s, {operations} operations, {unknown} with an unknown outcome",
+            elapsed.as_secs_f64()
+        );
+        println!("faults: {occurred:?}");
+    }
+
+    fn assert_all_occurred(&self, kinds: &[&str]) {
+        for &kind in kinds {
+            // A schedule records the crash of a majority as an ordinary crash.
+            let name = if kind == "majority" { "crash" } else { kind };
+            assert!(self.occurred.contains_key(name), "{kind} never occurred: nothing was tested");
+        }
+    }
 }
 
 /// The runs that the environment variables ask for, and their results so far.
@@ -97,6 +132,7 @@ struct Campaign {
     first_seed: u64,
     /// A schedule that replaces the generated ones.
     given_schedule: Option<Schedule>,
+    /// The kinds of faults from which schedules are generated.
     kinds: Vec<&'static str>,
     began: labrt::Instant,
     total: Mutex<Total>,
@@ -104,31 +140,30 @@ struct Campaign {
 
 impl Campaign {
     fn from_env() -> Campaign {
-        // Each run has two kinds of faults, so by default each kind occurs once.
-        let runs =
-            number_from_env("CLUSTER_RUNS").unwrap_or(schedule::KINDS.len().div_ceil(2) as u64);
-        let time_limit =
-            number_from_env("CLUSTER_MINUTES").map(|minutes| Duration::from_secs(60 * minutes));
-        let first_seed = number_from_env("CLUSTER_SEED").unwrap_or(1);
-        let given_schedule = std::env::var("CLUSTER_SCHEDULE").ok().map(|path| {
-            let text =
-                std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
-            Schedule::from_json(&text).unwrap_or_else(|error| panic!("{path}: {error}"))
-        });
+        let minutes = number_from_env("CLUSTER_MINUTES");
+        Campaign {
+            runs: number_from_env("CLUSTER_RUNS").unwrap_or(runs_to_cover(&schedule::KINDS)),
+            time_limit: minutes.map(|minutes| Duration::from_secs(60 * minutes)),
+            first_seed: number_from_env("CLUSTER_SEED").unwrap_or(1),
+            given_schedule: schedule_from_env(),
+            kinds: fault_kinds_from_env(),
+            began: labrt::now(),
+            total: Mutex::new(Total::default()),
+        }
+    }
 
-        let chosen = std::env::var("CLUSTER_FAULTS").ok();
-        let is_chosen = |kind: &&str| {
-            chosen.as_ref().is_none_or(|names| names.split(',').any(|name| name == *kind))
-        };
-        let kinds: Vec<&str> = schedule::KINDS.into_iter().filter(is_chosen).collect();
-        assert!(
-            !kinds.is_empty(),
-            "CLUSTER_FAULTS={chosen:?} selects none of {:?}",
-            schedule::KINDS
-        );
-
-        let total = Mutex::new(Total::default());
-        Campaign { runs, time_limit, first_seed, given_schedule, kinds, began: labrt::now(), total }
+    /// Makes all runs, on `jobs` threads. A thread that panics counts as a failure.
+    fn run_in_parallel(self: &Arc<Self>, jobs: u64) {
+        let mut threads = Vec::new();
+        for _ in 0..jobs {
+            let campaign = Arc::clone(self);
+            threads.push(labrt::spawn(move || campaign.work()));
+        }
+        for thread in threads {
+            if let Err(problem) = thread.join() {
+                self.total.lock().failures.push(problem.to_string());
+            }
+        }
     }
 
     /// Claims the seed of the next run. Returns `None` after the last run or the first failure.
@@ -165,34 +200,13 @@ impl Campaign {
 fn acknowledged_writes_survive_every_fault() {
     let campaign = Arc::new(Campaign::from_env());
     let processors = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
-    let mut jobs = Vec::new();
-    for _ in 0..number_from_env("CLUSTER_JOBS").unwrap_or(processors) {
-        let campaign = Arc::clone(&campaign);
-        jobs.push(labrt::spawn(move || campaign.work()));
-    }
+    campaign.run_in_parallel(number_from_env("CLUSTER_JOBS").unwrap_or(processors));
 
-    let Campaign { given_schedule, kinds, began, total, .. } = &*campaign;
-    for job in jobs {
-        if let Err(problem) = job.join() {
-            total.lock().failures.push(problem.to_string());
-        }
-    }
-
-    let total = total.lock();
-    let Total { done, operations, unknown, occurred, failures, .. } = &*total;
-    println!(
-        "{done} runs in {:.0} s, {operations} operations, {unknown} with an unknown outcome",
-        began.elapsed().as_secs_f64()
-    );
-    println!("faults: {occurred:?}");
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
-
-    if given_schedule.is_none() && *done >= kinds.len().div_ceil(2) as u64 {
-        for &kind in kinds {
-            // A schedule records the crash of a majority as an ordinary crash.
-            let name = if kind == "majority" { "crash" } else { kind };
-            assert!(occurred.contains_key(name), "{kind} never occurred: nothing was tested");
-        }
+    let total = campaign.total.lock();
+    total.print(campaign.began.elapsed());
+    assert!(total.failures.is_empty(), "{}", total.failures.join("\n"));
+    if campaign.given_schedule.is_none() && total.done >= runs_to_cover(&campaign.kinds) {
+        total.assert_all_occurred(&campaign.kinds);
     }
 }
 
@@ -209,7 +223,7 @@ fn run(plan: &Schedule) -> Result<Outcome, String> {
     // program.
     let disturbed = schedule::needs_disks(plan) || plan.seed.is_multiple_of(2);
     let program = if disturbed { Program::Disturbed(None) } else { Program::Kvd };
-    let cluster = Cluster::running(program, plan.servers);
+    let cluster = Cluster::start_program(program, plan.servers);
 
     let load = clients::start(&cluster.addresses(), CLIENTS);
     let occurred = schedule::execute(plan, &cluster);

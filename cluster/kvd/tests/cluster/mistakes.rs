@@ -1,9 +1,10 @@
 //! Operator mistakes, and procedures in which an empty or restored data directory meets old data.
 //!
 //! Servers are named by id. `servers.put` and `servers.has` write and read a key through the given
-//! server, and `servers.member` runs `kv member`.
+//! server, and `servers.kv_member` runs `kv member`.
 
 use std::net::TcpListener;
+use std::path::PathBuf;
 use std::process::Command;
 
 use kvd::client::{base64, number};
@@ -11,7 +12,7 @@ use kvd::restore::SKIPPED_REVISIONS;
 use serde_json::json;
 
 use crate::disks::copy_files;
-use crate::fixed_ports::Servers;
+use crate::fixed_ports::{SPARE, Servers};
 
 /// The old options of server 1 lack server 4, so its restored roster marks server 4 as removed.
 /// That must not make the real server 4 exit.
@@ -19,7 +20,7 @@ use crate::fixed_ports::Servers;
 fn a_restore_on_one_server_disturbs_no_other() {
     let servers = Servers::start();
     servers.run(4);
-    servers.member(&["replace", "3", &servers.member_entry(4)]);
+    servers.kv_member(&["replace", "3", &servers.member_entry(4)]);
     servers.put(1, "old");
 
     let aside = servers.move_data_aside(1);
@@ -40,9 +41,9 @@ fn the_first_server_of_a_grown_cluster_recovers_from_the_leader() {
     start_alone();
     servers.put(1, "old");
     for id in [2, 3] {
-        servers.member(&["add", &servers.member_entry(id)]);
+        servers.kv_member(&["add", &servers.member_entry(id)]);
         servers.run_with(id, &["--join", &servers.member_entry(1)]);
-        servers.member(&["promote", &id.to_string()]);
+        servers.kv_member(&["promote", &id.to_string()]);
     }
 
     servers.move_data_aside(1);
@@ -58,7 +59,7 @@ fn late_volumes_bootstrap_no_cluster_with_wait_for_all() {
     servers.put(1, "old");
 
     servers.kill(3);
-    let aside = [1, 2].map(|id| servers.move_data_aside(id));
+    let volumes = [1, 2].map(|id| servers.move_data_aside(id));
     let options = ["--wait-for-all", "--cluster", &servers.member_entries(&[1, 2, 3]).join(",")];
     for id in 1..=2 {
         servers.run_with(id, &options);
@@ -67,10 +68,10 @@ fn late_volumes_bootstrap_no_cluster_with_wait_for_all() {
     servers.run_with(3, &options);
 
     // The volumes arrive.
-    for id in 1..=2 {
+    for (id, volume) in (1..).zip(volumes) {
         servers.kill(id);
         std::fs::remove_dir_all(servers.data(id)).unwrap();
-        std::fs::rename(&aside[id - 1], servers.data(id)).unwrap();
+        std::fs::rename(volume, servers.data(id)).unwrap();
         servers.run_with(id, &options);
     }
     assert!((1..=3).all(|id| servers.has(id, "old")));
@@ -82,13 +83,13 @@ fn a_server_asks_for_its_address_before_it_listens() {
     let mut servers = Servers::start();
     servers.put(1, "old");
 
-    // Server 3 moves to the unused address of server 5 while it is down.
+    // Server 3 moves to an unused address while it is down.
     servers.kill(3);
-    servers.member(&["move", &format!("3={}", servers.addresses[5])]);
+    servers.kv_member(&["move", &format!("3={}", servers.addresses[SPARE])]);
 
     let _occupies_old_address = TcpListener::bind(servers.addresses[3]).unwrap();
     servers.run(3);
-    servers.rig.addresses.swap(3, 5);
+    servers.rig.addresses.swap(3, SPARE);
     assert!(servers.has(3, "old"));
 }
 
@@ -101,33 +102,45 @@ fn a_wrong_address_can_be_corrected() {
     start_alone();
     servers.put(1, "old");
 
-    servers.member(&["move", &format!("1={}", servers.dead_address())]);
+    servers.kv_member(&["move", &format!("1={}", servers.dead_address())]);
     servers.kill(1);
     start_alone();
     assert!(servers.has(1, "old"));
 
-    assert_eq!(servers.member(&["move", &servers.member_entry(1)]).trim(), servers.member_entry(1));
+    assert_eq!(
+        servers.kv_member(&["move", &servers.member_entry(1)]).trim(),
+        servers.member_entry(1)
+    );
 }
 
+/// Runs `kv backup`, and returns the path of the file.
+fn back_up_to_file(servers: &Servers) -> PathBuf {
+    let file = servers.folder.join("file");
+    let mut kv = Command::new(env!("CARGO_BIN_EXE_kv"));
+    kv.args(["--servers", &servers.running_addresses().join(","), "backup"]).arg(&file);
+    rig::succeeds(&mut kv);
+    file
+}
+
+/// Kills all servers, and returns the path of a copy of the leader's data directory.
+fn kill_all_and_copy_directory(servers: &Servers) -> PathBuf {
+    let leader = servers.wait_for_leader();
+    for id in 1..=3 {
+        servers.kill(id);
+    }
+    let copy = servers.folder.join("copy");
+    std::fs::create_dir(&copy).unwrap();
+    copy_files(&servers.data(leader), &copy);
+    copy
+}
+
+/// Clients may have seen later revisions than the backup has, so a restore skips ahead.
 #[test]
 fn no_revision_is_used_again_after_a_restore() {
     let servers = Servers::start();
     let saved_revision = servers.put(1, "old");
 
-    // Make both kinds of backup: a file, and a copy of a data directory.
-    let file = servers.folder.join("file");
-    let folder = servers.folder.join("copy");
-    let mut backup = Command::new(env!("CARGO_BIN_EXE_kv"));
-    backup.args(["--servers", &servers.running_addresses().join(","), "backup"]).arg(&file);
-    assert!(backup.output().unwrap().status.success());
-    let leader = servers.wait_for_leader();
-    for id in 1..=3 {
-        servers.kill(id);
-    }
-    std::fs::create_dir(&folder).unwrap();
-    copy_files(&servers.data(leader), &folder);
-
-    for backup in [file, folder] {
+    for backup in [back_up_to_file(&servers), kill_all_and_copy_directory(&servers)] {
         servers.restore_all(&backup);
         for id in 1..=3 {
             servers.run(id);

@@ -19,13 +19,16 @@ use serde_json::json;
 
 use crate::{check_history, clients};
 
+/// The number of concurrent clients, whose history must be linearizable.
+const CLIENTS: usize = 4;
+
 /// The longest time for an election or a start.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Three servers, each in a namespace. Dropping this value removes the whole network.
 struct Machines {
     /// The N in the names and addresses of this test's network.
-    number: u32,
+    subnet: u32,
     servers: rig::Servers,
 }
 
@@ -50,9 +53,9 @@ fn run(line: &str) -> Result<(), String> {
 
 impl Machines {
     fn start() -> Result<Machines, String> {
-        // Concurrent runs of this test should not share a network.
-        let number = std::process::id() % 250;
-        let machines = Machines { number, servers: rig::Servers::new("kvd-machines", TIMEOUT) };
+        // Concurrent runs of this test should not share a network. N must fit into one byte.
+        let subnet = std::process::id() % 250;
+        let machines = Machines { subnet, servers: rig::Servers::new("kvd-machines", TIMEOUT) };
         machines.create_network()?;
 
         let member = |id| format!("{id}={}", machines.address(id));
@@ -60,7 +63,7 @@ impl Machines {
         for id in 1..=3 {
             let mut server = Command::new("ip");
             server
-                .args(["netns", "exec", &format!("kvd{number}-{id}"), env!("CARGO_BIN_EXE_kvd")])
+                .args(["netns", "exec", &machines.namespace(id as u32), env!("CARGO_BIN_EXE_kvd")])
                 .args(["--insecure", "--id", &id.to_string(), "--cluster", &members.join(",")]);
             machines.servers.spawn(id, server.arg("--data").arg(machines.servers.data(id)));
         }
@@ -69,30 +72,40 @@ impl Machines {
 
     /// Creates the bridge, and connects a namespace for each server to it.
     fn create_network(&self) -> Result<(), String> {
-        let net = self.number;
-        run(&format!("ip link add kvd{net} type bridge"))?;
-        run(&format!("ip address add 10.213.{net}.254/24 dev kvd{net}"))?;
-        run(&format!("ip link set kvd{net} up"))?;
+        let subnet = self.subnet;
+        let bridge = self.bridge();
+        run(&format!("ip link add {bridge} type bridge"))?;
+        run(&format!("ip address add 10.213.{subnet}.254/24 dev {bridge}"))?;
+        run(&format!("ip link set {bridge} up"))?;
 
         for id in 1..=3 {
-            run(&format!("ip netns add kvd{net}-{id}"))?;
-            let veth = format!("kvd{net}-{id}");
-            run(&format!("ip link add {veth} type veth peer name eth0 netns kvd{net}-{id}"))?;
-            run(&format!("ip link set {veth} master kvd{net} up"))?;
-            run(&self.inside(id, &format!("ip address add 10.213.{net}.{id}/24 dev eth0")))?;
+            // A virtual cable has the namespace's name at the bridge, and is `eth0` inside.
+            let name = self.namespace(id);
+            run(&format!("ip netns add {name}"))?;
+            run(&format!("ip link add {name} type veth peer name eth0 netns {name}"))?;
+            run(&format!("ip link set {name} master {bridge} up"))?;
+            run(&self.inside(id, &format!("ip address add 10.213.{subnet}.{id}/24 dev eth0")))?;
             run(&self.inside(id, "ip link set eth0 up"))?;
             run(&self.inside(id, "iptables -L INPUT"))?; // checks that iptables works here
         }
         Ok(())
     }
 
+    fn bridge(&self) -> String {
+        format!("kvd{}", self.subnet)
+    }
+
+    fn namespace(&self, id: u32) -> String {
+        format!("kvd{}-{id}", self.subnet)
+    }
+
     /// The command line that runs `line` in the namespace of a server.
     fn inside(&self, id: u32, line: &str) -> String {
-        format!("ip netns exec kvd{}-{id} {line}", self.number)
+        format!("ip netns exec {} {line}", self.namespace(id))
     }
 
     fn address(&self, id: u32) -> SocketAddr {
-        format!("10.213.{}.{id}:7001", self.number).parse().unwrap()
+        format!("10.213.{}.{id}:7001", self.subnet).parse().unwrap()
     }
 
     /// Makes server `id` lose packets from the `senders` for as long as `meanwhile` runs.
@@ -131,12 +144,11 @@ impl Drop for Machines {
         for id in 1..=3 {
             self.servers.kill(id);
         }
-        let net = self.number;
         for id in 1..=3 {
             // The start may have failed before this namespace was created.
-            let _ = run(&format!("ip netns delete kvd{net}-{id}"));
+            let _ = run(&format!("ip netns delete {}", self.namespace(id)));
         }
-        let _ = run(&format!("ip link delete kvd{net}"));
+        let _ = run(&format!("ip link delete {}", self.bridge()));
     }
 }
 
@@ -154,7 +166,7 @@ fn lost_packets_lose_no_writes() {
         rig::wait_until_ready(machines.address(id), TIMEOUT);
     }
     let addresses = all.map(|id| Arc::new(Mutex::new(machines.address(id))));
-    let load = clients::start(&addresses, 4);
+    let load = clients::start(&addresses, CLIENTS);
 
     for loss in [Loss::Total, Loss::Partial] {
         let leader = machines.wait_for_leader(&all);

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use kvd::client::Client;
+use kvd::client::{Client, Error};
 use porcupine::{Options, Recorder, Verdict, check_operations};
 
 use crate::clients::execute;
@@ -21,48 +21,58 @@ const UP_TO_DATE: usize = 1;
 /// The follower that never received it.
 const CUT_OFF: usize = 2;
 
-fn put(value: &str) -> Input {
-    Input { key: "k".to_owned(), op: Op::Put(value.to_owned()) }
+/// Three servers, and the recorded history of a client that uses a single key.
+struct Experiment {
+    cluster: Cluster,
+    recorder: Recorder<Input, Output>,
+    history: porcupine::Client<Input, Output>,
 }
 
-fn get() -> Input {
-    Input { key: "k".to_owned(), op: Op::Get }
-}
+impl Experiment {
+    fn start(bug: Option<Bug>) -> Experiment {
+        let cluster = Cluster::start_program(Program::Disturbed(bug), 3);
+        let recorder = Recorder::new();
+        let history = recorder.client();
+        Experiment { cluster, recorder, history }
+    }
 
-fn client(cluster: &Cluster, server: usize) -> Client {
-    Client::new(vec![cluster.address(server).to_string()], Duration::from_secs(5))
+    /// Sends an operation to this server only, and records its outcome.
+    fn call(&mut self, server: usize, op: Op) -> Result<Output, Error> {
+        let address = self.cluster.address(server).to_string();
+        let mut client = Client::new(vec![address], Duration::from_secs(5));
+        execute(&mut self.history, &mut client, Input { key: "k".to_owned(), op })
+    }
+
+    /// Checks whether the history is linearizable.
+    fn verdict(self) -> Verdict {
+        check_operations(&StoreModel, &self.recorder.take(), &Options::default()).unwrap().verdict()
+    }
 }
 
 /// A client writes while one server is cut off. Then the power fails on all machines, and only the
 /// servers in `restarted` return. The verdict says whether a read then finds the write.
 fn power_cut(bug: Option<Bug>, restarted: &[usize]) -> Verdict {
-    let cluster = Cluster::running(Program::Disturbed(bug), 3);
-    let leader = cluster.wait_for_leader();
-    let recorder = Recorder::new();
-    let mut history = recorder.client();
-    execute(&mut history, &mut client(&cluster, leader), put("old")).unwrap();
+    let mut experiment = Experiment::start(bug);
+    let leader = experiment.cluster.wait_for_leader();
+    experiment.call(leader, Op::Put("old".into())).unwrap();
     // A new server votes only once it has caught up, and the third one's vote is needed later.
     for server in 0..3 {
-        rig::wait_until_ready(cluster.address(server), Duration::from_secs(30));
+        rig::wait_until_ready(experiment.cluster.address(server), Duration::from_secs(30));
     }
 
-    isolate(&cluster, (leader + CUT_OFF) % 3);
-    execute(&mut history, &mut client(&cluster, leader), put("new")).unwrap();
+    isolate(&experiment.cluster, (leader + CUT_OFF) % 3);
+    experiment.call(leader, Op::Put("new".into())).unwrap();
 
     // These servers keep unsynced data only in memory, so killing them acts as a power cut.
-    cluster.kill_all();
-    heal_links(&cluster);
+    experiment.cluster.kill_all();
+    heal_links(&experiment.cluster);
     for offset in restarted {
-        cluster.start_server((leader + offset) % 3);
+        experiment.cluster.start_server((leader + offset) % 3);
     }
 
-    let next = cluster.wait_for_leader();
-    execute(&mut history, &mut client(&cluster, next), get()).unwrap();
-    check_linearizability(&recorder)
-}
-
-fn check_linearizability(recorder: &Recorder<Input, Output>) -> Verdict {
-    check_operations(&StoreModel, &recorder.take(), &Options::default()).unwrap().verdict()
+    let next_leader = experiment.cluster.wait_for_leader();
+    experiment.call(next_leader, Op::Get).unwrap();
+    experiment.verdict()
 }
 
 #[test]
@@ -87,23 +97,21 @@ fn a_missing_sync_of_the_directory_is_caught() {
 
 /// Reads from a leader that is cut off, after its successor has executed a write.
 fn stale_read(bug: Option<Bug>) -> Verdict {
-    let cluster = Cluster::running(Program::Disturbed(bug), 3);
-    let leader = cluster.wait_for_leader();
-    let recorder = Recorder::new();
-    let mut history = recorder.client();
-    execute(&mut history, &mut client(&cluster, leader), put("old")).unwrap();
+    let mut experiment = Experiment::start(bug);
+    let leader = experiment.cluster.wait_for_leader();
+    experiment.call(leader, Op::Put("old".into())).unwrap();
 
-    isolate(&cluster, leader);
-    let mut others = followers_of(leader).map(|server| client(&cluster, server));
+    // Try the other two servers in turn, until they have elected a leader.
+    isolate(&experiment.cluster, leader);
     let try_write = |attempt: usize| {
-        let value = format!("new {attempt}");
-        execute(&mut history, &mut others[attempt % 2], put(&value)).is_ok()
+        let server = followers_of(leader)[attempt % 2];
+        experiment.call(server, Op::Put(format!("new {attempt}"))).is_ok()
     };
     assert!((0..100).any(try_write), "the others do not serve");
 
     // A correct server refuses this read. An answer enters the history, and makes it illegal.
-    let _ = execute(&mut history, &mut client(&cluster, leader), get());
-    check_linearizability(&recorder)
+    let _ = experiment.call(leader, Op::Get);
+    experiment.verdict()
 }
 
 #[test]

@@ -36,14 +36,14 @@ pub struct PowerFolder {
 #[derive(Clone)]
 pub struct Syncs {
     /// Whether a sync of the directory saves the names of its files.
-    pub names: bool,
+    pub saves_names: bool,
     /// Whether a sync of a file returns only when the file is synced.
     pub is_awaited: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
 impl Default for Syncs {
     fn default() -> Syncs {
-        Syncs { names: true, is_awaited: Arc::new(|| true) }
+        Syncs { saves_names: true, is_awaited: Arc::new(|| true) }
     }
 }
 
@@ -56,6 +56,17 @@ struct Inode {
     syncs: Syncs,
 }
 
+impl Inode {
+    /// Reads what was synced of a file. It is empty if only its name was.
+    fn load(folder: &Path, number: u64, syncs: Syncs) -> Inode {
+        let path = inode_path(folder, number);
+        let bytes = std::fs::read(&path).unwrap_or_default();
+        let content = Arc::new(Mutex::new(Content { synced: bytes.len(), bytes }));
+        Inode { path, number, content, syncs }
+    }
+}
+
+/// A file's bytes as this process sees them.
 #[derive(Default)]
 struct Content {
     bytes: Vec<u8>,
@@ -68,17 +79,12 @@ impl PowerFolder {
     pub fn open(path: &Path, syncs: Syncs) -> io::Result<PowerFolder> {
         let real = StdFolder::create(path)?;
         let mut names = BTreeMap::new();
-        let mut last_inode = 0;
         for line in std::fs::read_to_string(path.join("names")).unwrap_or_default().lines() {
             let (name, number) = line.split_once(' ').ok_or(ErrorKind::InvalidData)?;
             let number = number.parse().map_err(|_| ErrorKind::InvalidData)?;
-            last_inode = last_inode.max(number);
-            let inode = inode_path(path, number);
-            let bytes = std::fs::read(&inode).unwrap_or_default();
-            let content = Arc::new(Mutex::new(Content { synced: bytes.len(), bytes }));
-            let syncs = syncs.clone();
-            names.insert(name.to_owned(), Inode { path: inode, number, content, syncs });
+            names.insert(name.to_owned(), Inode::load(path, number, syncs.clone()));
         }
+        let last_inode = names.values().map(|inode| inode.number).max().unwrap_or(0);
 
         Ok(PowerFolder {
             real,
@@ -128,7 +134,7 @@ impl Folder for PowerFolder {
     }
 
     fn sync(&self) -> io::Result<()> {
-        if !self.syncs.names {
+        if !self.syncs.saves_names {
             return Ok(());
         }
 
@@ -196,6 +202,7 @@ impl File for Inode {
         Ok(())
     }
 
+    /// This call promises no durability, so nothing may reach the real file.
     fn write_out(&self) -> io::Result<()> {
         Ok(())
     }

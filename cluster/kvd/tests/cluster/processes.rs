@@ -23,11 +23,12 @@ pub const TOKEN: &str = "a-token-for-the-tests";
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The size of the log at which a server takes a snapshot. It is small, so that tests have many.
-const LOG_BYTES: &str = "100000";
+pub const LOG_BYTES: &str = "100000";
 
 /// A cluster whose servers call each other through proxies. The methods number the servers from 0,
 /// as schedules do. Their ids are higher by one.
 pub struct Cluster {
+    /// Owns the processes, their logs and their directory. Its methods take ids.
     pub rig: rig::Servers,
     /// The addresses change with each start.
     addresses: Vec<SharedAddress>,
@@ -36,6 +37,11 @@ pub struct Cluster {
     /// The credentials that clients need with TLS.
     credentials: Option<Credentials>,
     program: Program,
+}
+
+/// The id by which options, logs and messages name the server with this number.
+pub fn id_of(server: usize) -> usize {
+    server + 1
 }
 
 /// The program that the servers run.
@@ -77,7 +83,7 @@ impl Cluster {
     }
 
     /// Like `start`, with servers that run this program.
-    pub fn running(program: Program, count: usize) -> Cluster {
+    pub fn start_program(program: Program, count: usize) -> Cluster {
         Cluster::start_with(count, Security::Plain, program)
     }
 
@@ -115,7 +121,7 @@ impl Cluster {
 
     /// A server's data directory.
     pub fn data_dir(&self, server: usize) -> PathBuf {
-        self.rig.data(server + 1)
+        self.rig.data(id_of(server))
     }
 
     pub fn addresses(&self) -> Vec<SharedAddress> {
@@ -147,41 +153,45 @@ impl Cluster {
 impl Cluster {
     /// The command that runs a server. Its options name the proxies in place of the other servers.
     fn server_command(&self, server: usize) -> Command {
-        let member = |other: usize| match &self.links[server][other] {
-            Some(link) => format!("{}={}", other + 1, link.address),
-            None => format!("{}=127.0.0.1:0", other + 1),
-        };
-        let members: Vec<String> = (0..self.len()).map(member).collect();
-
         match self.program {
-            Program::Kvd => {
-                let mut command = Command::new(env!("CARGO_BIN_EXE_kvd"));
-                if self.credentials.is_some() {
-                    command.arg("--tls").arg(self.file("certs"));
-                    command.arg("--token-file").arg(self.file("token"));
-                }
-                command
-                    .args(["--id", &(server + 1).to_string(), "--cluster", &members.join(",")])
-                    .args(["--listen", "127.0.0.1:0", "--log-bytes", LOG_BYTES, "--record"])
-                    .arg(self.file("events"))
-                    .arg("--data")
-                    .arg(self.data_dir(server));
-                command
-            }
-            Program::Disturbed(bug) => {
-                let id = server as u32 + 1;
-                let data = self.data_dir(server);
-                let members = members.join(",");
-                let record = self.file("events");
-                disturbed::command(&Setup { id, members, data, record, bug })
-            }
+            Program::Kvd => self.kvd_command(server),
+            Program::Disturbed(bug) => disturbed::command(&Setup {
+                id: id_of(server) as u32,
+                members: self.members_seen_by(server),
+                data: self.data_dir(server),
+                record: self.file("events"),
+                bug,
+            }),
         }
+    }
+
+    fn kvd_command(&self, server: usize) -> Command {
+        let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
+        if self.credentials.is_some() {
+            kvd.arg("--tls").arg(self.file("certs"));
+            kvd.arg("--token-file").arg(self.file("token"));
+        }
+        kvd.arg("--id").arg(id_of(server).to_string());
+        kvd.arg("--cluster").arg(self.members_seen_by(server));
+        kvd.args(["--listen", "127.0.0.1:0", "--log-bytes", LOG_BYTES]);
+        kvd.arg("--record").arg(self.file("events"));
+        kvd.arg("--data").arg(self.data_dir(server));
+        kvd
+    }
+
+    /// The value of `--cluster` for one server: its proxies to the others, and any port for itself.
+    fn members_seen_by(&self, server: usize) -> String {
+        let member = |other: usize| match &self.links[server][other] {
+            Some(link) => format!("{}={}", id_of(other), link.address),
+            None => format!("{}=127.0.0.1:0", id_of(other)),
+        };
+        (0..self.len()).map(member).collect::<Vec<_>>().join(",")
     }
 
     /// Starts a server from its data directory. It gets a new port, to which its links then lead.
     pub fn start_server(&self, server: usize) {
-        self.rig.spawn(server + 1, &mut self.server_command(server));
-        let address = self.rig.listens_at(server + 1);
+        self.rig.spawn(id_of(server), &mut self.server_command(server));
+        let address = self.rig.listens_at(id_of(server));
         *self.addresses[server].lock() = address;
         for from in (0..self.len()).filter(|from| *from != server) {
             self.link(from, server).set_target(address);
@@ -199,18 +209,14 @@ impl Cluster {
         let members: Vec<String> = (1..=self.len()).map(member).collect();
         let mut restore = Command::new(env!("CARGO_BIN_EXE_kvd"));
         restore.arg("restore").arg(backup).arg("--data").arg(folder);
-        rig::succeeds(restore.args([
-            "--id",
-            &(server + 1).to_string(),
-            "--cluster",
-            &members.join(","),
-        ]));
+        restore.args(["--id", &id_of(server).to_string(), "--cluster", &members.join(",")]);
+        rig::succeeds(&mut restore);
     }
 
     /// Changes the disk of a [`Program::Disturbed`] server.
     pub fn disturb(&self, server: usize, disturbance: Disturbance) {
         if self.is_running(server)
-            && let Some(input) = &mut self.rig.process(server + 1).child.stdin
+            && let Some(input) = &mut self.rig.process(id_of(server)).child.stdin
         {
             let line = serde_json::to_string(&disturbance).unwrap();
             let _ = writeln!(input, "{line}"); // it may just have exited
@@ -218,12 +224,17 @@ impl Cluster {
     }
 
     pub fn is_running(&self, server: usize) -> bool {
-        self.rig.is_running(server + 1)
+        self.rig.is_running(id_of(server))
+    }
+
+    /// What a server has logged so far, over all its starts.
+    pub fn log(&self, server: usize) -> String {
+        self.rig.log(id_of(server))
     }
 
     /// Kills a server with SIGKILL.
     pub fn kill(&self, server: usize) {
-        self.rig.kill(server + 1);
+        self.rig.kill(id_of(server));
     }
 
     pub fn kill_all(&self) {
@@ -234,14 +245,14 @@ impl Cluster {
 
     /// Sends a signal by name, such as `STOP`.
     pub fn signal(&self, server: usize, signal: &str) {
-        self.rig.signal(server + 1, signal);
+        self.rig.signal(id_of(server), signal);
     }
 
     /// Sends SIGTERM, after which the server must exit with code 0.
     #[track_caller]
     pub fn stop(&self, server: usize) {
         self.signal(server, "TERM");
-        assert_eq!(self.rig.exit_code(server + 1), Some(0));
+        assert_eq!(self.rig.exit_code(id_of(server)), Some(0));
     }
 }
 
@@ -260,7 +271,7 @@ impl Cluster {
         let mut client = Client::new(vec![address], Duration::from_millis(200))
             .with_credentials(self.credentials.clone());
         let status = client.call_here("/v3/maintenance/status", &json!({})).ok()?;
-        let leads = number(&status["leader"]) == server as u64 + 1;
+        let leads = number(&status["leader"]) == id_of(server) as u64;
         leads.then(|| number(&status["raftTerm"]))
     }
 

@@ -73,17 +73,30 @@ fn redis_clients_are_answered() {
         ],
     );
 
-    // When libraries connect, they choose a protocol version, and ask where each command has its
-    // keys. The answer describes 41 commands in 10 fields each, and begins with GET.
+    // When libraries connect, they choose a protocol version, and ask for the table of commands.
     exchange_raw(&mut stream, "HELLO 4\r\n", "-NOPROTO unsupported protocol version");
-    let beginning = "*41\r\n*10\r\n$3\r\nget\r\n:2\r\n*1\r\n+readonly\r\n:1\r\n:1\r\n:1\r\n";
-    exchange_raw(&mut connect(address), "COMMAND\r\n", beginning);
+    check_command_table(address);
 
     // A server that does not lead forwards the command.
     let [follower, _] = followers_of(leader);
     exchange(&mut connect(cluster.address(follower)), "GET foo", NIL);
 
     check_redis_tools(address);
+}
+
+/// Checks the beginning of the table that tells libraries where each command has its keys.
+fn check_command_table(address: SocketAddr) {
+    let beginning = [
+        "*41",                 // the number of commands
+        "*10",                 // the number of fields of the first one
+        &bulk("get"),          // its name
+        ":2",                  // its number of words
+        &list(&["+readonly"]), // its flags
+        ":1",                  // the position of its first key
+        ":1",                  // the position of its last key
+        ":1",                  // the distance between its keys
+    ];
+    exchange(&mut connect(address), "COMMAND", &beginning.join("\r\n"));
 }
 
 /// Runs `redis-cli` and `redis-benchmark` against the leader at `address`.
@@ -128,13 +141,14 @@ fn etcds_json_gateway_is_answered() {
     let refused = client.call("/v3/lease/grant", &json!({})).unwrap_err().to_string();
     assert_eq!(refused, "kvd does not support /v3/lease/grant");
 
-    // In base64, "Zm9w" is "fop" and "YmFy" is "bar".
-    let url = format!("http://{follower}/v3/kv/range");
-    let Some(output) =
-        run_if_installed("curl", &["-sL", &url, "-X", "POST", "-d", r#"{"key": "Zm9w"}"#])
-    else {
-        return;
-    };
+    check_curl(&follower);
+}
+
+/// Reads the key `fop`, which must have the value `bar`. In base64, they are `Zm9w` and `YmFy`.
+fn check_curl(address: &str) {
+    let url = format!("http://{address}/v3/kv/range");
+    let arguments = ["-sL", &url, "-X", "POST", "-d", r#"{"key": "Zm9w"}"#];
+    let Some(output) = run_if_installed("curl", &arguments) else { return };
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(text.contains(r#""value":"YmFy""#), "{text}");
 }
@@ -151,8 +165,11 @@ fn etcdctl_is_answered() {
 
     check_etcdctl_commands(&etcdctl);
     check_etcdctl_txn(&etcdctl.endpoint);
+    check_etcdctl_backup(&etcdctl, &cluster, leader);
+}
 
-    // Fetch the leader's backup through the follower, and restore it to see what it contains.
+/// Fetches the leader's backup, and restores it to see that it contains the value "newest".
+fn check_etcdctl_backup(etcdctl: &Etcdctl, cluster: &Cluster, leader: usize) {
     let backup = cluster.file("etcd-backup");
     etcdctl.assert_prints(&["snapshot", "save", backup.to_str().unwrap()], "Snapshot saved at");
     cluster.stop(leader);
@@ -228,7 +245,20 @@ fn bad_clients_do_not_disturb_good_ones() {
     let address = cluster.address(cluster.wait_for_leader());
     let idle: Vec<TcpStream> = (0..5000).map(|_| connect(address)).collect();
 
-    // Each damaged request gets an error, and its connection is closed.
+    check_damaged_requests(address);
+    let _greedy = request_without_reading(address);
+
+    let mut stream = connect(address);
+    pipeline(&mut stream, &[("SET a 1", "+OK"), ("GET a", &bulk("1"))]);
+
+    // The idle connections are still open, along with a few others, so the count begins with a 5.
+    let metrics = get(address, "/metrics");
+    assert!(metrics.contains("kvd_clients 5"), "{metrics}");
+    drop(idle);
+}
+
+/// Sends requests with absurd lengths. Each must get an error, and its connection must be closed.
+fn check_damaged_requests(address: SocketAddr) {
     for damaged in [
         "*9999999\r\n",
         "*1\r\n$-5\r\n",
@@ -240,19 +270,15 @@ fn bad_clients_do_not_disturb_good_ones() {
         stream.read_to_string(&mut answer).unwrap();
         assert!(answer.starts_with("-ERR") || answer.starts_with("HTTP/1.1 413"), "{answer}");
     }
+}
 
-    // A client that requests much data and never reads it. It sends until its writes block.
+/// Requests a large value until the writes block, and returns the connection with nothing read.
+fn request_without_reading(address: SocketAddr) -> TcpStream {
     let mut greedy = connect(address);
     exchange(&mut greedy, &format!("SET big {}", "x".repeat(60_000)), "+OK");
     greedy.set_write_timeout(Some(Duration::from_millis(200))).unwrap();
     while greedy.write_all("GET big\r\n".repeat(1000).as_bytes()).is_ok() {}
-
-    let mut stream = connect(address);
-    pipeline(&mut stream, &[("SET a 1", "+OK"), ("GET a", &bulk("1"))]);
-    let metrics = get(address, "/metrics");
-    // The 5,000 idle connections are still open, with a few others.
-    assert!(metrics.contains("kvd_clients 5"), "{metrics}");
-    drop(idle);
+    greedy
 }
 
 // ---- Monitoring and operating a server ----

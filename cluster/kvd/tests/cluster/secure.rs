@@ -1,4 +1,7 @@
 //! A cluster with certificates: permitted and rejected clients, with common tools.
+//!
+//! Every client must use TLS, and then present either a certificate from the cluster's authority or
+//! the shared token. The cluster's directory has the former in `certs`, and the latter in `token`.
 
 use std::io::{Read as _, Write as _};
 use std::net::SocketAddr;
@@ -34,24 +37,32 @@ fn clients_need_a_certificate_or_the_token() {
     let found = other.call("/v3/kv/range", &range).unwrap();
     assert_eq!(bytes(&found["kvs"][0]["value"]), b"v");
 
-    let refused = |credentials, reason: &str| {
-        let outcome = client(&cluster, leader, credentials).call("/v3/kv/put", &put);
-        let Err(Error::Rejected(text)) = outcome else { panic!("{outcome:?}: {reason}") };
-        assert!(text.contains(reason), "{text:?} instead of {reason:?}");
-    };
+    let wrong_token = Credentials { token: Some("another-token-of-it".to_owned()), ..with_token };
+    let advice = "connect with a certificate, or send the token";
+    assert_refused(client(&cluster, leader, Some(wrong_token)), advice);
+    assert_refused(client(&cluster, leader, Some(foreign_credentials(&cluster))), "UnknownCA");
+    check_refusals_without_tls(&cluster, leader);
+}
 
-    // A wrong token is refused.
-    let wrong = Some(Credentials { token: Some("another-token-of-it".to_owned()), ..with_token });
-    refused(wrong, "connect with a certificate, or send the token");
+/// Checks that a write of this client is rejected for `reason`.
+#[track_caller]
+fn assert_refused(mut client: Client, reason: &str) {
+    let outcome = client.call("/v3/kv/put", &json!({ "key": base64("k"), "value": base64("v") }));
+    let Err(Error::Rejected(text)) = outcome else { panic!("{outcome:?}: {reason}") };
+    assert!(text.contains(reason), "{text:?} instead of {reason:?}");
+}
 
-    // So is a client that trusts this cluster, but has its certificate from another authority.
+/// Credentials that trust this cluster, but whose certificate comes from another authority.
+fn foreign_credentials(cluster: &Cluster) -> Credentials {
     let foreign = cluster.file("foreign");
     certs::create(&foreign, &"1=localhost:0".parse().unwrap(), 1).unwrap();
-    std::fs::copy(certs.join("ca.pem"), foreign.join("ca.pem")).unwrap();
-    refused(Some(Credentials::load(&foreign, None).unwrap()), "UnknownCA");
+    std::fs::copy(cluster.file("certs/ca.pem"), foreign.join("ca.pem")).unwrap();
+    Credentials::load(&foreign, None).unwrap()
+}
 
-    // Without TLS, every protocol gets the reason.
-    refused(None, "this port accepts TLS only");
+/// A client without TLS must get the reason in its own protocol.
+fn check_refusals_without_tls(cluster: &Cluster, leader: usize) {
+    assert_refused(client(cluster, leader, None), "this port accepts TLS only");
     for (request, reason) in [
         ("PING\r\n", "-ERR this port accepts TLS only"),
         ("GET /livez HTTP/1.1\r\n\r\n", "this port accepts TLS only"),
@@ -72,7 +83,7 @@ struct ClientFiles {
 }
 
 /// The output of a program, or `None` if it is not installed.
-fn run(program: &str, words: &[&str]) -> Option<String> {
+fn output_of(program: &str, words: &[&str]) -> Option<String> {
     Some(rig::text(&run_if_installed(program, words)?).trim().to_owned())
 }
 
@@ -95,7 +106,7 @@ fn tools_connect_with_tls() {
     // Python 3.13 and later verify certificates just as strictly.
     let strict =
         ["verify", "-x509_strict", "-CAfile", &files.ca, &path("server-1.pem"), &files.cert];
-    if let Some(verdict) = run("openssl", &strict) {
+    if let Some(verdict) = output_of("openssl", &strict) {
         assert_eq!(verdict.matches(": OK").count(), 2, "{verdict}");
     }
 
@@ -107,7 +118,7 @@ fn tools_connect_with_tls() {
 fn check_redis_cli(address: SocketAddr, files: &ClientFiles) {
     let port = address.port().to_string();
     let options = ["-p", &port, "--tls", "--cacert", &files.ca];
-    let redis = |words: &[&str]| run("redis-cli", &[&options, words].concat());
+    let redis = |words: &[&str]| output_of("redis-cli", &[&options, words].concat());
 
     let Some(set) = redis(&["--cert", &files.cert, "--key", &files.key, "set", "a", "1"]) else {
         return;
@@ -122,7 +133,7 @@ fn check_curl(address: SocketAddr, files: &ClientFiles) {
     let url = format!("https://{address}/v3/kv/range");
     // In base64, the key `a` is `YQ==`, and its value `1` is `MQ==`.
     let options = ["-s", "--cacert", &files.ca, &url, "-d", r#"{"key": "YQ=="}"#];
-    let curl = |words: &[&str]| run("curl", &[&options, words].concat());
+    let curl = |words: &[&str]| output_of("curl", &[&options, words].concat());
 
     let Some(found) = curl(&["--cert", &files.cert, "--key", &files.key]) else { return };
     assert!(found.contains(r#""value":"MQ==""#), "{found}");
@@ -135,7 +146,7 @@ fn check_curl(address: SocketAddr, files: &ClientFiles) {
 fn check_etcdctl(address: SocketAddr, files: &ClientFiles) {
     let endpoint = format!("https://{address}");
     let options = ["--endpoints", &endpoint, "--cacert", &files.ca];
-    let etcdctl = |words: &[&str]| run("etcdctl", &[&options, words].concat());
+    let etcdctl = |words: &[&str]| output_of("etcdctl", &[&options, words].concat());
 
     let Some(found) = etcdctl(&["--cert", &files.cert, "--key", &files.key, "get", "a"]) else {
         return;

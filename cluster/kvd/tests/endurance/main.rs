@@ -5,7 +5,6 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -23,7 +22,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const KEY_BYTES: u64 = 8;
 
 struct Measurement {
+    /// The size of the store, as the server reports it.
     store_bytes: u64,
+    /// The most bytes that the server has had resident.
     peak_memory: u64,
 }
 
@@ -44,13 +45,15 @@ fn measure(store_bytes: u64, value_bytes: u64) -> Measurement {
     fill(address, store_bytes, value_bytes);
     labrt::sleep(Duration::from_secs(1)); // for the last snapshot
 
-    let status = Path::new("/proc").join(servers.process(1).child.id().to_string()).join("status");
-    let status = std::fs::read_to_string(status).unwrap();
+    let peak_memory = peak_resident_bytes(servers.process(1).child.id());
     let metrics = rig::get(address, "/metrics").unwrap();
-    Measurement {
-        store_bytes: number_after(&metrics, "kvd_store_bytes "),
-        peak_memory: 1024 * number_after(&status, "VmHWM:"),
-    }
+    Measurement { store_bytes: number_after(&metrics, "kvd_store_bytes "), peak_memory }
+}
+
+/// Reads a process's "high-water mark", which Linux reports in KiB.
+fn peak_resident_bytes(pid: u32) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    1024 * number_after(&status, "VmHWM:")
 }
 
 /// Writes keys with Redis' protocol, in pipelines of at most 1 MB of values.
@@ -61,6 +64,7 @@ fn fill(address: SocketAddr, store_bytes: u64, value_bytes: u64) {
     let mut line = String::new();
 
     let batch = (1_000_000 / value_bytes).clamp(1, 1000);
+    // The store counts a fixed overhead for each entry.
     let key_count = store_bytes / (KEY_BYTES + value_bytes + ENTRY_BYTES);
     for first in (0..key_count).step_by(batch as usize) {
         let commands: String =
@@ -90,13 +94,13 @@ fn number_after(text: &str, name: &str) -> u64 {
 #[test]
 fn memory_is_at_most_two_and_a_half_times_the_store() {
     let megabytes = std::env::var("CLUSTER_STORE").map_or(Ok(100), |text| text.parse::<u64>());
-    let store_bytes = megabytes.expect("CLUSTER_STORE must be a number") * 1_000_000;
+    let target_bytes = megabytes.expect("CLUSTER_STORE must be a number") * 1_000_000;
     for value_bytes in [20, 1000, 1_000_000] {
-        let Measurement { store_bytes, peak_memory } = measure(store_bytes, value_bytes);
-        let times = peak_memory as f64 / store_bytes as f64;
+        let Measurement { store_bytes, peak_memory } = measure(target_bytes, value_bytes);
+        let ratio = peak_memory as f64 / store_bytes as f64;
         println!(
             "values of {value_bytes} bytes: {store_bytes} bytes need {peak_memory}, \
-             {times:.2} times as much"
+             {ratio:.2} times as much"
         );
         assert!(peak_memory <= store_bytes * 5 / 2 + BASE_MEMORY_BYTES);
     }

@@ -4,46 +4,17 @@
 //! server](crate::disturbed) injects disk faults. Faults that cannot be injected into real
 //! processes are skipped. Servers are numbered from 0, and a fault's `who` are those that it hits.
 
+mod generation;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rig::Conditions;
-use tester::nemesis::{Fault, FaultKind, Messages, Schedule, Target};
+use tester::nemesis::{FaultKind, Schedule, Target};
 
+pub use self::generation::{KINDS, generate, runs_to_cover};
 use crate::disturbed::Disturbance;
 use crate::processes::Cluster;
-
-/// The kinds of faults from which a seed chooses. Each run has two of them.
-pub const KINDS: [&str; 16] = [
-    "crash",
-    "slow-disk",
-    "pause",
-    "isolate",
-    "failing-disk",
-    "mute",
-    "majority",
-    "deaf",
-    "hanging-disk",
-    "slow-server",
-    "partition",
-    "flap",
-    "missing-link",
-    "links",
-    "slow-link",
-    "empty-disk",
-];
-
-/// The time without a fault before each fault and after the last one.
-const QUIET_MS: u64 = 500;
-
-const FAULTS_PER_RUN: u64 = 2;
-
-/// A generated fault lasts for this time, and for a random part of [`MAX_EXTRA_FAULT_MS`].
-const MIN_FAULT_MS: u64 = 700;
-const MAX_EXTRA_FAULT_MS: u64 = 1500;
-
-/// The multiplier of Fibonacci hashing, which scatters consecutive numbers.
-const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// On TCP, lost messages mean a lost connection. So a lossy link is imitated by a fault that resets
 /// the connections, and is switched on and off with this period.
@@ -54,95 +25,6 @@ const MIN_FLAP_PERIOD_MS: u64 = 50;
 
 /// A fault that targets the leader hits no server if there is no leader for this long.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
-
-// ---- Generating a schedule ----
-
-/// The pseudo-random choices for one fault, which come from different bits of one hash.
-#[derive(Clone, Copy)]
-struct Choices {
-    bits: u64,
-}
-
-impl Choices {
-    /// The choices for the fault with this number, counted over the runs of all seeds.
-    fn for_fault(serial: u64) -> Choices {
-        // The upper half of the product is the well-mixed one.
-        Choices { bits: serial.wrapping_mul(GOLDEN_RATIO) >> 32 }
-    }
-
-    fn hits_leader(self) -> bool {
-        self.bits.is_multiple_of(2)
-    }
-
-    fn server(self, servers: usize) -> usize {
-        ((self.bits >> 1) % servers as u64) as usize
-    }
-
-    /// A duration or a count. It skips the lowest bits, which have already chosen the target.
-    fn amount_below(self, limit: u64) -> u64 {
-        (self.bits >> 3) % limit
-    }
-}
-
-/// The schedule of this seed. Successive seeds use different kinds of faults, so that each kind
-/// occurs soon. Every fifth run has five servers.
-pub fn generate(seed: u64, kinds: &[&str]) -> Schedule {
-    let servers = if seed.is_multiple_of(5) { 5 } else { 3 };
-    let mut faults = Vec::new();
-    let mut at_ms = QUIET_MS;
-    for number in 0..FAULTS_PER_RUN {
-        let serial = seed * FAULTS_PER_RUN + number;
-        let kind_name = kinds[(serial % kinds.len() as u64) as usize];
-        let choices = Choices::for_fault(serial);
-        let kind = fault_named(kind_name, choices, servers);
-        let lasts_ms = MIN_FAULT_MS + choices.amount_below(MAX_EXTRA_FAULT_MS);
-        faults.push(Fault { at_ms, lasts_ms, kind });
-        at_ms += lasts_ms + QUIET_MS;
-    }
-
-    Schedule {
-        // The test that executes the schedule in the simulation.
-        package: "kvd".to_owned(),
-        test: "the_store_is_linearizable_under_faults".to_owned(),
-        seed,
-        servers,
-        clients: 4,
-        operations: 60,
-        duration_ms: at_ms,
-        faults,
-        ..Schedule::default()
-    }
-}
-
-/// A fault of one of the [`KINDS`], for a cluster of this many servers.
-fn fault_named(name: &str, choices: Choices, servers: usize) -> FaultKind {
-    let server = choices.server(servers);
-    let next = (server + 1) % servers;
-    let who = if choices.hits_leader() { Target::Leader } else { Target::Server(server) };
-    match name {
-        "crash" => FaultKind::Crash { who },
-        "slow-disk" => FaultKind::SlowDisk { who, write_us: 20_000, up_to_us: 500_000 },
-        "pause" => FaultKind::Pause { who },
-        "isolate" => FaultKind::Isolate { who },
-        "failing-disk" => {
-            FaultKind::FailingDisk { who, nth: 1 + choices.amount_below(50), written: 0 }
-        }
-        "mute" => FaultKind::Mute { who },
-        "majority" => FaultKind::Crash { who: Target::All },
-        "deaf" => FaultKind::Deaf { who },
-        "hanging-disk" => FaultKind::HangingDisk { who },
-        "slow-server" => FaultKind::SlowServer { who, delay_ms: 40 },
-        // List the minority side of the partition.
-        "partition" if servers == 5 => FaultKind::Partition { one: vec![server, next] },
-        "partition" => FaultKind::Partition { one: vec![server] },
-        "flap" => FaultKind::Flap { who, period_ms: 250 },
-        "missing-link" => FaultKind::MissingLink { from: server, to: next },
-        "slow-link" => FaultKind::SlowLink { from: server, to: next, latency_ms: 40 },
-        "empty-disk" => FaultKind::EmptyDisk { who },
-        "links" => FaultKind::Links { messages: Messages { loss: 10, ..Messages::default() } },
-        other => panic!("{other:?} is not one of {KINDS:?}"),
-    }
-}
 
 /// The name of a kind in a schedule file.
 pub fn name(kind: &FaultKind) -> String {
@@ -210,9 +92,9 @@ pub fn execute(schedule: &Schedule, cluster: &Cluster) -> BTreeSet<String> {
         if begins {
             let kind = schedule.faults[number].kind.clone();
             let who = targeted_servers(&kind, cluster);
-            let is_injected = begin_fault(&kind, &who, cluster);
+            begin_fault(&kind, &who, cluster);
             let has_missed_target = kind.target().is_some() && who.is_empty();
-            if is_injected && !has_missed_target {
+            if !needs_simulator(&kind) && !has_missed_target {
                 occurred.insert(name(&kind));
             }
             active.push(ActiveFault { number, kind, who });
@@ -250,39 +132,9 @@ fn wait_briefly_for_leader(cluster: &Cluster) -> Option<usize> {
     }
 }
 
-/// Injects a fault into the servers `who`. Returns `false` if that is impossible with real
-/// processes.
-fn begin_fault(kind: &FaultKind, who: &[usize], cluster: &Cluster) -> bool {
-    for &server in who {
-        match *kind {
-            FaultKind::Crash { .. }
-            | FaultKind::CrashAtSwitch { .. }
-            | FaultKind::CrashInWrite { .. } => cluster.kill(server),
-            FaultKind::EmptyDisk { .. } => {
-                cluster.kill(server);
-                std::fs::remove_dir_all(cluster.data_dir(server))
-                    .expect("the directory is not in use");
-            }
-            FaultKind::Pause { .. } => cluster.signal(server, "STOP"),
-            FaultKind::SlowDisk { write_us, up_to_us, .. } => {
-                let slow = Disturbance::Slow { min_micros: write_us, max_micros: up_to_us };
-                cluster.disturb(server, slow);
-            }
-            FaultKind::HangingDisk { .. } => cluster.disturb(server, Disturbance::Hanging(true)),
-            FaultKind::FailingDisk { nth, .. } => {
-                cluster.disturb(server, Disturbance::Failing(nth));
-            }
-            _ => {}
-        }
-    }
-
-    if let FaultKind::Links { .. } = kind {
-        for (from, to) in all_links(cluster.len()) {
-            cluster.link(from, to).reset();
-        }
-    }
-
-    let is_supported = !matches!(
+/// Whether a fault cannot be injected into real processes.
+fn needs_simulator(kind: &FaultKind) -> bool {
+    matches!(
         kind,
         FaultKind::Clock { .. }
             | FaultKind::ClockJump { .. }
@@ -290,23 +142,58 @@ fn begin_fault(kind: &FaultKind, who: &[usize], cluster: &Cluster) -> bool {
             | FaultKind::Unreliable
             | FaultKind::Reordering
             | FaultKind::LongDelays
-    );
-    if !is_supported {
-        println!("skipped, because it cannot be injected into real processes: {}", name(kind));
-    }
-    is_supported
+    )
 }
 
-/// Ends a fault. A server that it has killed restarts, unless one of the `others` keeps it down.
+/// Whether a fault's servers are dead for as long as it lasts.
+fn keeps_server_down(kind: &FaultKind) -> bool {
+    matches!(
+        kind,
+        FaultKind::Crash { .. }
+            | FaultKind::CrashAtSwitch { .. }
+            | FaultKind::CrashInWrite { .. }
+            | FaultKind::EmptyDisk { .. }
+    )
+}
+
+/// Does what happens once, at the start of a fault. [`set_links`] applies lasting effects on links.
+fn begin_fault(kind: &FaultKind, who: &[usize], cluster: &Cluster) {
+    if needs_simulator(kind) {
+        println!("skipped, because it cannot be injected into real processes: {}", name(kind));
+    } else if let FaultKind::Links { .. } = kind {
+        for (from, to) in all_links(cluster.len()) {
+            cluster.link(from, to).reset();
+        }
+    } else {
+        for &server in who {
+            inject_into_server(kind, server, cluster);
+        }
+    }
+}
+
+fn inject_into_server(kind: &FaultKind, server: usize, cluster: &Cluster) {
+    if keeps_server_down(kind) {
+        cluster.kill(server);
+    }
+    match *kind {
+        FaultKind::EmptyDisk { .. } => {
+            std::fs::remove_dir_all(cluster.data_dir(server)).expect("the directory is not in use");
+        }
+        FaultKind::Pause { .. } => cluster.signal(server, "STOP"),
+        FaultKind::SlowDisk { write_us, up_to_us, .. } => {
+            let slow = Disturbance::Slow { min_micros: write_us, max_micros: up_to_us };
+            cluster.disturb(server, slow);
+        }
+        FaultKind::HangingDisk { .. } => cluster.disturb(server, Disturbance::Hanging(true)),
+        FaultKind::FailingDisk { nth, .. } => cluster.disturb(server, Disturbance::Failing(nth)),
+        _ => {}
+    }
+}
+
+/// Ends a fault, while the `others` remain in progress.
 fn end_fault(fault: &ActiveFault, others: &[ActiveFault], cluster: &Cluster) {
-    let is_down = |server| {
-        others.iter().any(|other| {
-            let kind = name(&other.kind);
-            (kind.starts_with("crash") || kind == "empty-disk") && other.who.contains(&server)
-        })
-    };
     for &server in &fault.who {
-        match fault.kind {
+        match &fault.kind {
             FaultKind::Pause { .. } => cluster.signal(server, "CONT"),
             FaultKind::SlowDisk { .. } => {
                 cluster.disturb(server, Disturbance::Slow { min_micros: 0, max_micros: 0 });
@@ -315,20 +202,17 @@ fn end_fault(fault: &ActiveFault, others: &[ActiveFault], cluster: &Cluster) {
             FaultKind::FailingDisk { .. } => {
                 // The server has stopped by itself, or has not reached the write that was to fail.
                 cluster.kill(server);
-                if !is_down(server) {
-                    cluster.start_server(server);
-                }
+                restart_unless_kept_down(server, others, cluster);
             }
-            FaultKind::Crash { .. }
-            | FaultKind::CrashAtSwitch { .. }
-            | FaultKind::CrashInWrite { .. }
-            | FaultKind::EmptyDisk { .. }
-                if !is_down(server) =>
-            {
-                cluster.start_server(server);
-            }
+            kind if keeps_server_down(kind) => restart_unless_kept_down(server, others, cluster),
             _ => {}
         }
+    }
+}
+
+fn restart_unless_kept_down(server: usize, active: &[ActiveFault], cluster: &Cluster) {
+    if !active.iter().any(|fault| keeps_server_down(&fault.kind) && fault.who.contains(&server)) {
+        cluster.start_server(server);
     }
 }
 
