@@ -40,9 +40,6 @@ const CALLBACK: TaskId = TaskId::MAX;
 /// The name of the task that runs the body of the test.
 const TEST_BODY_TASK: &str = "root";
 
-/// How the answer of a failed operation begins. The event has no field that says so.
-const ERROR_PREFIX: &str = "Err";
-
 /// Writes the text of an event, or of a part of one.
 type Describe = fn(&dyn Display) -> String;
 
@@ -217,7 +214,7 @@ impl Reader {
         operation.returned = Some(time);
         operation.ended = Some(time);
         operation.answer = self.timeline.texts.intern(answer);
-        operation.has_failed = answer.starts_with(ERROR_PREFIX);
+        operation.has_failed = is_error(answer);
         operation.has_given_up = answer == NO_ANSWER;
     }
 
@@ -316,8 +313,46 @@ impl Reader {
     }
 }
 
+/// Whether an answer reads like an error, such as `ErrNoKey`, `Err(Full)` or `Error { code: 7 }`.
+/// The event has no field that says so, and a bare value `ErrNoKey` therefore counts too.
+fn is_error(answer: &str) -> bool {
+    let name = answer.split(['(', '{', ':']).next().unwrap_or(answer).trim_end();
+    let Some(kind) = name.strip_prefix("Error").or_else(|| name.strip_prefix("Err")) else {
+        return false;
+    };
+    let is_camel_case =
+        kind.starts_with(char::is_uppercase) && kind.chars().all(char::is_alphanumeric);
+    kind.is_empty() || is_camel_case
+}
+
 /// The task of an event, or [`CALLBACK`]. A trace gives all callbacks the number 0, which the body
 /// of the test has too.
 fn task_of(record: &Record) -> TaskId {
     if record.number == 0 && record.task != TEST_BODY_TASK { CALLBACK } else { record.number }
+}
+
+#[cfg(test)]
+mod tests {
+    use events::Operation::{Called, Returned};
+
+    use super::*;
+    use crate::synthetic::Trace;
+
+    fn has_failed(answer: &str) -> bool {
+        let mut trace = Trace::with_clerk();
+        trace.add(1, Called { clerk: 0, request: "get(k)".to_owned() });
+        trace.add(2, Returned { clerk: 0, answer: answer.to_owned() });
+        Timeline::read(trace.records).operations[0].has_failed
+    }
+
+    #[test]
+    fn a_value_that_begins_like_an_error_is_no_failure() {
+        for error in ["Err", "ErrNoKey", "Err(Full)", "Error { code: 7 }", r#"Err("at version 3")"#]
+        {
+            assert!(has_failed(error), "{error}");
+        }
+        for value in ["Errand", "Errors(0)", "Err-1", "ErrNoKey.txt", "ErrNoKey at version 3"] {
+            assert!(!has_failed(value), "{value}");
+        }
+    }
 }
