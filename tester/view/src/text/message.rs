@@ -68,7 +68,7 @@ fn without_session_id(message: &str, structure: &str) -> Option<String> {
 
 /// The message with `_` for each byte inside a quoted string or character, so that a search for
 /// punctuation cannot find a user's text. Positions stay the same.
-fn mask_strings(message: &str) -> String {
+pub(crate) fn mask_strings(message: &str) -> String {
     let mut masked = String::with_capacity(message.len());
     let mut is_in_string = false;
     let mut is_escaped = false;

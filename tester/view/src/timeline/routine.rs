@@ -10,11 +10,15 @@
 use std::collections::BTreeMap;
 
 use super::{Call, Id as _, Outcome, Timeline};
+use crate::text::mask_strings;
 
 /// An AppendEntries counts as empty if its size exceeds that of the run's smallest one by less than
 /// this many bytes. Empty ones differ slightly in size as their integers grow, but an entry adds at
 /// least 8 bytes: term, length and command.
 const MIN_ENTRY_BYTES: u64 = 8;
+
+/// In a reply in lower case, a quoted string after one of these is an error message, not a value.
+const ERROR_MARKERS: [&str; 4] = ["err(", "error(", "err: ", "error: "];
 
 impl Timeline {
     /// Recognises the heartbeats of a Raft that does not describe its messages, by their size.
@@ -49,17 +53,36 @@ impl Timeline {
     }
 
     /// Whether a request cannot have been executed: it never arrived, or a follower has refused it.
-    /// Services word that differently (`WrongLeader`, `not_leader`), but all mention the leader.
     fn had_no_effect(&self, call: &Call) -> bool {
         let Some(arrived) = call.arrived else { return true };
         let (Some(reply), Some(receiver)) = (call.reply, call.to) else { return false };
 
         // The role is not enough, because a faulty follower may execute a request. Nor is the
         // reply, because a leader may log a request, be deposed, and then refuse it.
-        let looks_like_refusal = self.texts[reply].to_lowercase().contains("leader");
-        looks_like_refusal
+        looks_like_refusal(without_method(&self.texts[reply], &self.method(call).name))
             && self.state_at(receiver, arrived).is_some_and(|state| !state.is_leader())
     }
+}
+
+/// `Ok`, for the stored reply `Get: Ok` to the method `Get` or `KVServer.Get`.
+fn without_method<'a>(reply: &'a str, method: &str) -> &'a str {
+    match reply.split_once(": ") {
+        Some((prefix, rest)) if method.rsplit('.').next() == Some(prefix) => rest,
+        _ => reply,
+    }
+}
+
+/// Whether a reply mentions the leader outside of quoted values. Services word their refusals
+/// differently (`WrongLeader`, `not_leader`, `Err("not the leader")`), but all of them do that.
+fn looks_like_refusal(reply: &str) -> bool {
+    let reply = reply.to_lowercase();
+    let structure = mask_strings(&reply);
+    let is_in_error_message = |position: usize| {
+        let Some((before_string, _)) = structure[..position].rsplit_once('"') else { return false };
+        ERROR_MARKERS.iter().any(|marker| before_string.ends_with(marker))
+    };
+    structure.contains("leader")
+        || reply.match_indices("leader").any(|(position, _)| is_in_error_message(position))
 }
 
 /// Whether `next` repeats the request of `previous`. A lost reply is often the point of a story, so
@@ -108,5 +131,28 @@ mod tests {
             [true, true, false, false, false, false],
             "only the first two are futile"
         );
+    }
+
+    /// Whether a request counts as futile if a follower gives this reply and the client retries.
+    fn is_futile(request: &str, reply: &str) -> bool {
+        let mut trace = Trace::with_client();
+        trace.show(0, S1, follower(1));
+        trace.send(1, CLIENT, S1, request).reply_at(2, reply);
+        trace.send(3, CLIENT, S0, request);
+        Timeline::read(trace.records).calls[0].is_futile
+    }
+
+    #[test]
+    fn a_value_that_mentions_the_leader_is_no_refusal() {
+        assert!(is_futile("Get {k}", r#"Err("not the leader")"#));
+        assert!(is_futile("Get {k}", r#"{value: "", err: "ErrWrongLeader"}"#));
+        assert!(!is_futile("Get {k}", r#"Ok("leader")"#));
+        assert!(!is_futile("Get {k}", r#"{err: "OK", value: "Err(\"leader"}"#));
+    }
+
+    #[test]
+    fn a_method_that_mentions_the_leader_is_no_refusal() {
+        assert!(is_futile("SetLeader {k}", "WrongLeader"));
+        assert!(!is_futile("SetLeader {k}", "Ok"));
     }
 }
