@@ -20,6 +20,9 @@ use super::{Reader, task_of};
 use crate::members::NodeKind;
 use crate::timeline::{Call, Interner, Lane, Method, MethodId, Outcome, TaskId, TextId};
 
+/// Separates the different replies to the copies of one request.
+const REPLY_SEPARATOR: &str = " or, to a duplicate, ";
+
 /// Finds the call that an event belongs to. A *position* is an index into the timeline's `calls`.
 #[derive(Default)]
 pub(super) struct CallTracker {
@@ -120,10 +123,12 @@ impl Reader {
             }
             // The request has arrived twice, and the trace does not say which reply gets through.
             (What::Reply { text }, Some(first)) if call.outcome == Outcome::Pending => {
-                // The stored text begins with the method, so only its end is compared.
-                let is_same_reply = texts[first].ends_with(text);
+                // The latest stored reply follows either the method or an earlier reply.
+                let is_same_reply = texts[first].strip_suffix(text).is_some_and(|before| {
+                    before.strip_suffix(": ") == Some(method) || before.ends_with(REPLY_SEPARATOR)
+                });
                 if !is_same_reply {
-                    let both = format!("{} or, to a duplicate, {text}", &texts[first]);
+                    let both = format!("{}{REPLY_SEPARATOR}{text}", &texts[first]);
                     call.reply = Some(texts.intern(&both));
                 }
             }
@@ -207,5 +212,30 @@ impl Reader {
             self.timeline.calls[position].reply = Some(self.intern_text(reply));
             self.calls.latest_of_task.remove(&task);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Timeline;
+    use crate::synthetic::{CLIENT, S0, Trace};
+
+    /// The text that a call gets if the copies of its request have these replies.
+    fn joined(replies: &[&str]) -> String {
+        let mut trace = Trace::with_client();
+        let mut call = trace.send(1, CLIENT, S0, "Add {k}");
+        for &reply in replies {
+            call.add_event(2, What::Reply { text: reply.to_owned() });
+        }
+        let timeline = Timeline::read(trace.records);
+        timeline.reply_text(&timeline.calls[0]).to_owned()
+    }
+
+    #[test]
+    fn the_reply_to_a_duplicate_is_compared_as_a_whole() {
+        assert_eq!(joined(&["11", "11"]), "Add: 11");
+        assert_eq!(joined(&["11", "2", "2"]), "Add: 11 or, to a duplicate, 2");
+        assert_eq!(joined(&["11", "1"]), "Add: 11 or, to a duplicate, 1");
     }
 }
