@@ -37,6 +37,14 @@ pub(crate) fn has_field(message: &str, field: &str) -> bool {
     false
 }
 
+/// The content of the first quoted string, still escaped: `a\"b` for `Get("a\"b")`.
+pub(crate) fn first_quoted(message: &str) -> Option<&str> {
+    let structure = mask_strings(message);
+    let start = structure.find('"')? + 1;
+    let end = structure[start..].find('"').map_or(message.len(), |length| start + length);
+    Some(&message[start..end])
+}
+
 /// The beginning and the end of a message, so that a request and its reply fit into one step. The
 /// long field is mostly a value or a list of entries, and numbers come before and after it.
 pub(crate) fn shortened(message: &str) -> String {

@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Call, Lane, TaskId, TextId, Timeline};
 use crate::Run;
 use crate::history::Op;
+use crate::text::first_quoted;
 use crate::time::Nanos;
 
 /// A history moves its time stamps by up to this much, so that no two are equal.
@@ -102,8 +103,7 @@ impl Timeline {
         request: &str,
         called: Nanos,
     ) -> Operation {
-        let between_first_quotes = request.split('"').nth(1);
-        let first_string = between_first_quotes.map(|string| self.texts.intern(string));
+        let first_string = first_quoted(request).map(|string| self.texts.intern(string));
         let request = self.texts.intern(request);
         Operation { clerk, request, first_string, called, ..Operation::default() }
     }
@@ -204,4 +204,20 @@ fn time_of_giving_up(op: &Op, abandoned: &[Operation]) -> Option<Nanos> {
     of_clerk
         .find(|traced| (traced.called..=traced.called + MAX_TIME_SHIFT).contains(&op.call))?
         .ended
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_that_differ_after_an_escaped_quote_are_told_apart() {
+        let mut timeline = Timeline::default();
+        let [write, same_key, other_key] =
+            [r#"Put("a\"b", "v")"#, r#"Get("a\"b")"#, r#"Get("a\"c")"#]
+                .map(|request| timeline.new_operation(0, request, 0));
+
+        assert!(write.may_share_key(&same_key));
+        assert!(!write.may_share_key(&other_key));
+    }
 }
