@@ -3,7 +3,7 @@
 
 mod message;
 
-pub(crate) use self::message::{first_quoted, has_field, mask_strings, shortened};
+pub(crate) use self::message::{first_quoted, has_field, mask_strings, shortened, unescaped};
 
 /// The text with escaped control characters, and with spaces instead of line feeds. Users' keys,
 /// values and titles must not be able to control the terminal or forge a line.

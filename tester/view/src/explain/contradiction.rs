@@ -115,7 +115,7 @@ impl<'a> Draft<'a> {
         let Some(value) = self.evidence.quoted_value() else { return };
 
         // The timeline has the value only in the text of the request, such as `append(k, v)`.
-        let last_argument = format!(", {})", history::cut(value));
+        let last_argument = format!(", {})", history::cut(&value));
         let write = self.writes_to_key_of(illegal).rfind(|write| {
             write.called < self.end && self.timeline.texts[write.request].ends_with(&last_argument)
         });

@@ -3,7 +3,8 @@
 //!
 //! A plain assertion has only its message, so that is searched for the names of servers. This is
 //! the only file that looks into a check's text. What it finds decides which events a story shows,
-//! but never becomes a claim about them.
+//! but never becomes a claim about them. A quoted string is a user's key or value, so names and
+//! other words inside it do not count.
 //!
 //! ```text
 //! S0 has 5, but server-0-2 has 7    ──▶  compares S0 and S2, and is about S2
@@ -12,6 +13,7 @@
 
 use super::Step;
 use crate::Run;
+use crate::text::{first_quoted, mask_strings, unescaped};
 use crate::timeline::{Lane, Timeline};
 
 /// What the check that failed knows, in addition to the [`Run`].
@@ -91,9 +93,9 @@ impl Evidence {
         })
     }
 
-    /// The text between the first two quotes of the message: `x` for `duplicate element "x"`.
-    pub(super) fn quoted_value(&self) -> Option<&str> {
-        self.observed.split('"').nth(1)
+    /// The value of the first quoted string in the message: `x` for `duplicate element "x"`.
+    pub(super) fn quoted_value(&self) -> Option<String> {
+        unescaped(first_quoted(&self.observed)?)
     }
 
     /// The text of the last step, unless the story finds a better one.
@@ -124,8 +126,9 @@ impl Evidence {
 
     /// The servers that the check's message names, in order.
     fn servers_in_message(&self, timeline: &Timeline) -> Vec<Lane> {
+        let structure = mask_strings(&self.observed);
         // A dot may be a part of a name, as in `G1.S2`, but a final one ends the sentence.
-        let words = self.observed.split(ends_a_name).map(|word| word.trim_end_matches('.'));
+        let words = structure.split(ends_a_name).map(|word| word.trim_end_matches('.'));
         words.filter_map(|word| server_named(timeline, word)).collect()
     }
 }
@@ -134,14 +137,16 @@ impl Step {
     /// A check's step, with the short names that stories use for its nodes: `S1` for `server-0-1`.
     pub(super) fn with_short_names(&self, timeline: &Timeline) -> Step {
         let mut text = String::new();
-        for piece in self.text.split_inclusive(ends_a_name) {
+        let mut start = 0;
+        for piece in mask_strings(&self.text).split_inclusive(ends_a_name) {
             let word = piece.trim_end_matches(ends_a_name);
             if self.nodes.iter().any(|node| node == word) {
                 text += &timeline.members.short_name(word);
                 text += &piece[word.len()..];
             } else {
-                text += piece;
+                text += &self.text[start..][..piece.len()];
             }
+            start += piece.len();
         }
         Step { text, ..self.clone() }
     }
@@ -149,7 +154,7 @@ impl Step {
     /// Whether a check's step reads like `client-0 sends Put(k)`. Such a step does not carry the
     /// number of its RPC, so the wording is the only sign that the trace has the same request.
     pub(super) fn describes_request(&self) -> bool {
-        self.text.contains(" sends ")
+        mask_strings(&self.text).contains(" sends ")
     }
 }
 
@@ -162,4 +167,46 @@ fn server_named(timeline: &Timeline, name: &str) -> Option<Lane> {
 /// Whether a character cannot be part of a name such as `server-0-1` or `G1.S2`.
 fn ends_a_name(character: char) -> bool {
     !character.is_alphanumeric() && !matches!(character, '-' | '.' | '_')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::synthetic::Trace;
+
+    fn assertion(message: &str) -> Evidence {
+        Evidence { observed: message.to_owned(), ..Evidence::default() }
+    }
+
+    fn step_of_server(text: &str) -> Step {
+        Step::new(0, vec!["server-0-1".to_owned()], text.to_owned())
+    }
+
+    #[test]
+    fn a_quoted_value_is_read_back_as_it_was_written() {
+        for value in ["x 1 y", "a\"b", "a\\", "\\n", "é\n\r\t\0\u{1b}z"] {
+            let evidence = assertion(&format!("duplicate element {value:?} in \"other\""));
+            assert_eq!(evidence.quoted_value().unwrap(), value);
+        }
+    }
+
+    #[test]
+    fn a_name_in_a_value_is_no_subject() {
+        let timeline = Timeline::read(Trace::with_servers(3).records);
+        let subjects = assertion(r#"S1 has "S2""#).subjects(&timeline, &Run::default());
+        assert_eq!(timeline.name(subjects.lanes[0]), "S1");
+    }
+
+    #[test]
+    fn a_name_in_a_value_is_not_shortened() {
+        let timeline = Timeline::read(Trace::with_servers(3).records);
+        let step = step_of_server(r#"the value "é\" server-0-1" is on server-0-1"#);
+        assert_eq!(step.with_short_names(&timeline).text, r#"the value "é\" server-0-1" is on S1"#);
+    }
+
+    #[test]
+    fn a_verb_in_a_value_describes_no_request() {
+        assert!(step_of_server(r#"it sends Put("k")"#).describes_request());
+        assert!(!step_of_server(r#"it reads "Ann sends Bob 5""#).describes_request());
+    }
 }

@@ -45,6 +45,37 @@ pub(crate) fn first_quoted(message: &str) -> Option<&str> {
     Some(&message[start..end])
 }
 
+/// Undoes the escapes that `Debug` writes in a string. `None` if one of them is malformed.
+pub(crate) fn unescaped(mut text: &str) -> Option<String> {
+    let mut value = String::new();
+    while let Some((plain, escape)) = text.split_once('\\') {
+        let (character, rest) = split_escape(escape)?;
+        value += plain;
+        value.push(character);
+        text = rest;
+    }
+    Some(value + text)
+}
+
+/// Splits the text after a backslash into the character that it stands for, and the rest.
+fn split_escape(text: &str) -> Option<(char, &str)> {
+    if let Some(code) = text.strip_prefix("u{") {
+        let (digits, rest) = code.split_once('}')?;
+        return Some((char::from_u32(u32::from_str_radix(digits, 16).ok()?)?, rest));
+    }
+
+    let mut characters = text.chars();
+    let character = match characters.next()? {
+        'n' => '\n',
+        'r' => '\r',
+        't' => '\t',
+        '0' => '\0',
+        literal @ ('"' | '\\') => literal,
+        _ => return None,
+    };
+    Some((character, characters.as_str()))
+}
+
 /// The beginning and the end of a message, so that a request and its reply fit into one step. The
 /// long field is mostly a value or a list of entries, and numbers come before and after it.
 pub(crate) fn shortened(message: &str) -> String {
