@@ -88,13 +88,15 @@ struct NewestLog {
 
 /// Loads the longest run of log files that ends with the newest one and is complete in itself.
 fn load_newest(folder: &dyn Folder) -> Result<NewestLog, OpenError> {
+    // Files before a gap in the numbers cannot be part of that run.
     let mut listing = Listing::list(folder)?;
     let before_gap = listing.logs.len() - after_last_gap(&listing.logs).len();
     let mut ignored: Vec<u64> = listing.logs.drain(..before_gap).collect();
 
     let damage = match load(folder, &listing, &mut ignore_record) {
         Err(damage @ OpenError::Damaged { .. }) => damage,
-        other => return Ok(NewestLog { loaded: other?, ignored }),
+        Err(error) => return Err(error),
+        Ok(loaded) => return Ok(NewestLog { loaded, ignored }),
     };
 
     // The damage may be in a leftover, so try again with ever fewer of the old files.

@@ -1,4 +1,8 @@
-//! Why a data directory cannot be opened.
+//! The crate's errors, each of which names the file that it concerns.
+//!
+//! Code that reads a directory returns an [`OpenError`], which an operator will see. Code that
+//! writes keeps the `io::Error`, whose kind tells a full disk from a broken one, and adds the
+//! file's name with [`cannot`].
 
 use std::io;
 
@@ -33,6 +37,17 @@ pub enum OpenError {
     UnknownVersion { file: String, version: u32 },
 }
 
+impl OpenError {
+    /// For `map_err`: the system has refused this action.
+    pub(crate) fn io(action: &'static str, file: String) -> impl FnOnce(io::Error) -> OpenError {
+        move |error| OpenError::Io { action, file, error }
+    }
+
+    pub(crate) fn damaged(file: String, offset: u64, problem: impl Into<String>) -> OpenError {
+        OpenError::Damaged { file, offset, problem: problem.into() }
+    }
+}
+
 /// Advice to append to an error. Access is often denied because the server once ran as root.
 fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
@@ -51,15 +66,4 @@ pub(crate) fn path_of(folder: &dyn Folder, name: &str) -> String {
 /// For `map_err`: adds the operation and the file to an error of the system, and keeps its kind.
 pub(crate) fn cannot(action: &str, name: &str) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("cannot {action} {name}: {error}"))
-}
-
-impl OpenError {
-    /// For `map_err`: the system has refused this action.
-    pub(crate) fn io(action: &'static str, file: String) -> impl FnOnce(io::Error) -> OpenError {
-        move |error| OpenError::Io { action, file, error }
-    }
-
-    pub(crate) fn damaged(file: String, offset: u64, problem: impl Into<String>) -> OpenError {
-        OpenError::Damaged { file, offset, problem: problem.into() }
-    }
 }

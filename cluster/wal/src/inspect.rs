@@ -1,4 +1,7 @@
-//! Shows the content of a directory, for `kvd check` and `kvd dump`. Changes nothing.
+//! Shows the content of a stopped server's data directory, for `kvd check` and `kvd dump`.
+//!
+//! Both read the directory with the same code as a starting server, and so find the same damage,
+//! but they repair nothing. [`check`] returns a [`Summary`], and [`dump`] also lists each record.
 
 use std::fmt;
 use std::path::Path;
@@ -86,6 +89,66 @@ pub fn dump_on(folder: &dyn Folder, mut line: impl FnMut(&str)) -> Result<Summar
     Ok(summary)
 }
 
+/// Reads and checks the whole directory, and calls `visit` for each record.
+fn inspect(folder: &dyn Folder, visit: &mut Visit<'_>) -> Result<Summary, OpenError> {
+    let _lock = lock_to_read(folder)?;
+    let listing = Listing::list(folder)?;
+    let log_bytes = total_log_bytes(folder, &listing)?;
+
+    let mut writes = WriteCounter::default();
+    let Loaded { state, end, snapshot } = load(folder, &listing, &mut |file, offset, record| {
+        writes.on_record(file, offset);
+        visit(file, offset, record);
+    })?;
+    let snapshot_bytes = snapshot.map(|snapshot| snapshot.data.len() as u64);
+
+    // Older builds keep the previous snapshot. Loading it verifies its checksum.
+    for &older in listing.snapshots.iter().filter(|number| **number < state.snapshot) {
+        snapshots::load(folder, older)?;
+    }
+
+    // An unfinished write either follows the last complete one in its file, or began a new file.
+    let unfinished =
+        end.is_some_and(|end| end.unfinished || listing.logs.last() != Some(&end.file));
+    Ok(Summary {
+        log_files: listing.logs.len(),
+        log_bytes,
+        writes: writes.count,
+        entries: state.entries.len(),
+        entry_bytes: state.entries.iter().map(|entry| entry.len() as u64).sum(),
+        snapshot_bytes,
+        unfinished,
+    })
+}
+
+fn total_log_bytes(folder: &dyn Folder, listing: &Listing) -> Result<u64, OpenError> {
+    let mut total = 0;
+    for &number in &listing.logs {
+        let name = log_name(number);
+        let length = folder.open_read_only(&name).and_then(|file| file.len());
+        total += length.map_err(OpenError::io("read", path_of(folder, &name)))?;
+    }
+    Ok(total)
+}
+
+/// Counts the writes in a log. All records of one write are visited with the same file and offset.
+#[derive(Default)]
+struct WriteCounter {
+    count: u64,
+    last_file: String,
+    last_offset: u64,
+}
+
+impl WriteCounter {
+    fn on_record(&mut self, file: &str, offset: u64) {
+        if file != self.last_file || offset != self.last_offset {
+            self.count += 1;
+            self.last_file = file.to_owned();
+            self.last_offset = offset;
+        }
+    }
+}
+
 fn describe(record: Record<'_>) -> String {
     match record {
         Record::State { first, next, snapshot, header } => format!(
@@ -110,39 +173,4 @@ fn hex_prefix(bytes: &[u8]) -> String {
         text.push('…');
     }
     text
-}
-
-/// Reads and checks the whole directory, and calls `visit` for each record.
-fn inspect(folder: &dyn Folder, visit: &mut Visit<'_>) -> Result<Summary, OpenError> {
-    let _lock = lock_to_read(folder)?;
-    let listing = Listing::list(folder)?;
-
-    let mut summary = Summary { log_files: listing.logs.len(), ..Summary::default() };
-    for &number in &listing.logs {
-        let name = log_name(number);
-        let length = folder.open_read_only(&name).and_then(|file| file.len());
-        summary.log_bytes += length.map_err(OpenError::io("read", path_of(folder, &name)))?;
-    }
-
-    // The records of one write share a file and an offset, so a change of either is a new write.
-    let mut previous_group = None;
-    let Loaded { state, end, snapshot } = load(folder, &listing, &mut |file, offset, record| {
-        if previous_group.as_ref().is_none_or(|(name, start)| name != file || *start != offset) {
-            summary.writes += 1;
-            previous_group = Some((file.to_owned(), offset));
-        }
-        visit(file, offset, record);
-    })?;
-
-    summary.entries = state.entries.len();
-    summary.entry_bytes = state.entries.iter().map(|entry| entry.len() as u64).sum();
-    summary.unfinished =
-        end.is_some_and(|end| end.unfinished || listing.logs.last() != Some(&end.file));
-    summary.snapshot_bytes = snapshot.map(|snapshot| snapshot.data.len() as u64);
-
-    // Older builds keep the previous snapshot. Loading it verifies its checksum.
-    for &older in listing.snapshots.iter().filter(|number| **number < state.snapshot) {
-        snapshots::load(folder, older)?;
-    }
-    Ok(summary)
 }

@@ -1,8 +1,15 @@
-//! The end of the log, where writes go.
+//! Appends to the write-ahead log, which is a series of numbered files.
 //!
-//! Each write becomes one *group* of [records](crate::records), which is appended to the current
-//! file and synced. The fields that describe the log's content change only after that, and files
-//! are removed last. If any call fails, the log accepts no further writes.
+//! [`Log::write`] takes these steps, in this order:
+//!
+//! 1. Encode the write as one *group* of [records](crate::records), which a restart replays
+//!    completely or not at all.
+//! 2. Append the group to the current file, or to a new one if that is full, and sync it.
+//! 3. Check that nobody has moved the file or its directory, or the next start would miss it.
+//! 4. Update the [`Metadata`] in memory, and the list of [`NeededFiles`].
+//! 5. Remove the old files that no longer hold an entry.
+//!
+//! After an I/O error the content of the device is unknown, so the log accepts no further writes.
 
 use std::collections::VecDeque;
 use std::io;
@@ -11,65 +18,98 @@ use std::sync::Arc;
 use labrt::files::{File, Folder};
 use labrt::{Write, WriteError};
 
+use crate::digest::{Digest, LogDigest};
 use crate::directory::{Listing, log_name, remove, sync_directory};
 use crate::error::cannot;
-use crate::locations::EntryLocations;
-use crate::needed::{Digest, FileId, LogDigest, NeededFile, wrong_length};
-use crate::records::{FileHeader, NO_SNAPSHOT, Record};
+use crate::metadata::Metadata;
+use crate::needed::{FileId, NeededFile};
+use crate::records::{FileHeader, NO_SNAPSHOT};
+use crate::recovery::Repaired;
+use crate::scrub::wrong_length;
 use crate::sectors::{GroupBuilder, Position};
 use crate::space::Inodes;
-use crate::{NeededFiles, Options, snapshots};
+use crate::{NeededFiles, Options};
 
-/// The log: its current file, and the state with which the next file begins.
+/// The writing end of a data directory's log.
 pub(crate) struct Log {
     pub(crate) folder: Arc<dyn Folder>,
     pub(crate) options: Options,
-    /// The last file, or `None` in a new directory, where the first write creates one.
-    pub(crate) file: Option<Box<dyn File>>,
-    /// The number of the last file, and what has been written to it.
-    pub(crate) current: LogDigest,
-    /// The position of the next group.
-    pub(crate) position: Position,
-    /// The latest header that was saved. Raft keeps its term and vote there.
-    pub(crate) header: Vec<u8>,
-    /// Number of the first entry.
-    pub(crate) first: u64,
-    /// Number after the last entry.
-    pub(crate) next: u64,
-    /// Number of the snapshot, 0 without one.
-    pub(crate) snapshot: u64,
-    pub(crate) snapshot_digest: Digest,
-    pub(crate) locations: EntryLocations,
-    /// The numbers and digests of the log files before the last one, oldest first.
-    pub(crate) older_files: VecDeque<LogDigest>,
-    pub(crate) needed: NeededFiles,
-    pub(crate) inodes: Inodes,
-    /// The error of a failed call. No further writes are possible, because the content of the
-    /// device is unknown.
-    pub(crate) failed: Option<WriteError>,
+    metadata: Metadata,
+
+    /// The current file, or `None` in a new directory, where the first write creates one.
+    file: Option<Box<dyn File>>,
+    /// The number of the current file, and what has been written to it.
+    current: LogDigest,
+    /// The same for the files before it, oldest first.
+    older_files: VecDeque<LogDigest>,
+    /// The position of the next group, on which its checksums depend.
+    position: Position,
     /// The buffer for the group that is being written.
-    pub(crate) builder: GroupBuilder,
+    builder: GroupBuilder,
+
+    /// Tells the server which files to watch, and tells the log which of them are damaged.
+    pub(crate) needed: NeededFiles,
+    inodes: Inodes,
+    /// The first error, with which all later writes are rejected.
+    failed: Option<WriteError>,
 }
 
-/// A write, with its counts of entries translated into entry numbers.
-#[derive(Clone, Copy)]
-struct Change<'a> {
-    write: &'a Write,
-    /// The entries `first..cut` are kept, and the new ones are numbered from `cut` on.
-    first: u64,
-    cut: u64,
-    /// The number of the snapshot that takes effect, if that changes.
-    snapshot: Option<u64>,
+/// The file to which a write goes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Destination {
+    CurrentFile,
+    NewFile,
+}
+
+/// Whether the current file can still be found under its name.
+#[derive(PartialEq, Eq)]
+enum FileStatus {
+    InPlace,
+    /// Somebody has moved, replaced or deleted it.
+    Lost,
 }
 
 impl Log {
+    /// Continues the log that recovery has found in `folder`.
+    pub(crate) fn resume(
+        folder: Arc<dyn Folder>,
+        options: Options,
+        metadata: Metadata,
+        repaired: Repaired,
+        needed: NeededFiles,
+        inodes: Inodes,
+    ) -> Log {
+        let Repaired { last_file, mut logs, position } = repaired;
+        Log {
+            folder,
+            options,
+            metadata,
+            file: last_file,
+            current: logs.pop().unwrap_or_default(),
+            older_files: logs.into(),
+            position,
+            builder: GroupBuilder::default(),
+            needed,
+            inodes,
+            failed: None,
+        }
+    }
+
+    /// The number of the current snapshot, or [`NO_SNAPSHOT`].
+    pub(crate) fn snapshot_number(&self) -> u64 {
+        self.metadata.snapshot
+    }
+
     /// Makes `write` durable. After a crash it is there completely or not at all. `snapshot` is the
     /// number of the snapshot that takes effect with it.
     pub(crate) fn write(&mut self, write: &Write, snapshot: Option<u64>) -> Result<(), WriteError> {
-        if let Some(error) = self.failed {
-            return Err(error);
-        }
+        self.ensure_writable()?;
         self.try_write(write, snapshot).map_err(|error| self.fail(&error))
+    }
+
+    /// Returns the error of the first failure, if there has been one.
+    pub(crate) fn ensure_writable(&self) -> Result<(), WriteError> {
+        self.failed.map_or(Ok(()), Err)
     }
 
     /// Logs `error` and rejects all further writes. Returns the error of the first failure.
@@ -83,83 +123,67 @@ impl Log {
     }
 
     fn try_write(&mut self, write: &Write, snapshot: Option<u64>) -> io::Result<()> {
-        let begins_file = self.needs_new_file()?;
-        let change = self.plan(write, snapshot);
-        self.encode_group(change, begins_file)?;
-        if begins_file {
-            self.begin_file()?;
-        }
-        let (digest, position) = self.write_group(begins_file)?;
+        let mut status = self.append(write, snapshot)?;
 
-        // The caller is about to acknowledge this write, so the next start must be able to find it.
-        self.folder.check_path()?;
-        let is_lost = self.is_file_lost()?;
-
-        self.current.digest = digest;
-        self.position = position;
-        self.apply(change);
-        self.publish_needed_files();
-
-        if is_lost {
-            // Without a later file, the next start would take the log for complete, and silently
-            // lack this write. With one, it finds the gap, unless a snapshot has closed it by then.
+        // If the write went to a lost file, the next start would take the older files for the whole
+        // log, and silently lack this write. So we mark the file as damaged, which makes an empty
+        // write begin another. A start then finds the gap, unless a snapshot has closed it.
+        while status == FileStatus::Lost {
             let id = FileId::Log(self.current.number);
             self.needed.report_damage(&*self.folder, id, "the file is gone");
-            return self.try_write(&Write::default(), None);
+            status = self.append(&Write::default(), None)?;
         }
         self.remove_old_files()
     }
 
-    /// Works out which of the present entries `write` keeps.
-    fn plan<'a>(&self, write: &'a Write, snapshot: Option<u64>) -> Change<'a> {
-        let count = self.next - self.first;
-        let kept = write.keep_records.map_or(count, |keep| count.min(keep as u64));
-        let dropped = kept.min(write.drop_front as u64);
-        Change { write, first: self.first + dropped, cut: self.first + kept, snapshot }
+    /// Takes steps 1 to 4. Returns the status of the file to which the write went.
+    fn append(&mut self, write: &Write, snapshot: Option<u64>) -> io::Result<FileStatus> {
+        self.report_wrong_length()?;
+        let destination = self.choose_destination();
+        let file_header = (destination == Destination::NewFile)
+            .then_some(FileHeader { number: self.current.number + 1, position: self.position });
+        let change = self.metadata.plan(write, snapshot);
+        self.metadata.encode(change, file_header, &mut self.builder)?;
+
+        if destination == Destination::NewFile {
+            self.begin_file()?;
+        }
+        let (digest, position) = self.write_group(destination)?;
+
+        // The caller is about to acknowledge this write, so the next start must be able to find it.
+        self.folder.check_path()?;
+        let status = self.check_current_file()?;
+
+        self.current.digest = digest;
+        self.position = position;
+        self.metadata.apply(change, self.current.number);
+        self.publish_needed_files();
+        Ok(status)
     }
 
-    /// Puts the group for `change` into `builder`. The first group of a file also has the file's
-    /// header and the state so far, so that the file can be read once the older ones are gone.
-    fn encode_group(&mut self, change: Change<'_>, begins_file: bool) -> io::Result<()> {
-        let Change { write, first, cut, snapshot } = change;
-        let state = Record::State {
-            first: self.first,
-            next: self.next,
-            snapshot: self.snapshot,
-            header: &self.header,
-        };
-        let before_entries = [
-            begins_file.then_some(state),
-            write.header.as_deref().map(Record::Header),
-            (cut != self.next).then_some(Record::Cut(cut)),
-            (first != self.first).then_some(Record::Trim(first)),
-        ];
-        let entries =
-            (cut..).zip(&write.append).map(|(number, entry)| Record::Append(number, entry.parts()));
-        let records = before_entries
-            .into_iter()
-            .flatten()
-            .chain(entries)
-            .chain(snapshot.map(Record::Snapshot));
-        let length: usize = records.clone().map(Record::len).sum();
-        let length = u32::try_from(length).map_err(|_| io::ErrorKind::FileTooLarge)?;
+    /// Chooses a new file if the current one is full or damaged. A damaged file must be left
+    /// because the next start could not read beyond the damage, and because the current file is
+    /// never removed, not even after a snapshot.
+    ///
+    /// Without a free inode, the current file keeps growing, so that votes can still be saved.
+    fn choose_destination(&self) -> Destination {
+        if self.file.is_none() {
+            return Destination::NewFile;
+        }
 
-        self.builder.clear();
-        if begins_file {
-            let header = FileHeader { number: self.current.number + 1, position: self.position };
-            self.builder.push(&header.to_bytes());
+        let is_full = self.current.digest.length >= self.options.file_bytes;
+        let wants_new_file = is_full || self.needed.is_damaged(FileId::Log(self.current.number));
+        if wants_new_file && self.inodes.has_free(&*self.folder) {
+            Destination::NewFile
+        } else {
+            Destination::CurrentFile
         }
-        self.builder.push(&length.to_le_bytes());
-        for record in records {
-            record.write(|bytes| self.builder.push(bytes));
-        }
-        Ok(())
     }
 
     /// Creates the next log file, and makes it the current one.
     fn begin_file(&mut self) -> io::Result<()> {
-        // This fails if the whole log is gone, which a new file would hide.
-        self.is_file_lost()?;
+        // Fail if the whole log is gone, because a new file would hide that.
+        self.check_current_file()?;
 
         let number = self.current.number + 1;
         let created =
@@ -173,7 +197,7 @@ impl Log {
 
     /// Appends the group in `builder` to the current file, and syncs it. Returns the file's new
     /// digest, and the position of the next group.
-    fn write_group(&mut self, begins_file: bool) -> io::Result<(Digest, Position)> {
+    fn write_group(&mut self, destination: Destination) -> io::Result<(Digest, Position)> {
         let LogDigest { number, digest } = self.current;
         let file = self.file.as_ref().ok_or(io::ErrorKind::NotFound)?;
         let (sectors, position) = self.builder.finish(self.position);
@@ -183,65 +207,62 @@ impl Log {
         if self.options.sync {
             let began = labrt::now();
             file.sync().map_err(file_error("sync", number))?;
-            if begins_file {
+            if destination == Destination::NewFile {
                 sync_directory(&*self.folder)?;
             }
             self.options.after_sync.call(began.elapsed());
         }
         Ok((digest, position))
     }
+}
 
-    /// Brings the description of the log up to date with a change that is durable.
-    fn apply(&mut self, change: Change<'_>) {
-        let Change { write, first, cut, snapshot } = change;
-        if let Some(header) = &write.header {
-            self.header.clone_from(header);
+/// Noticing that another program has changed the current file.
+impl Log {
+    /// Marks the current file as damaged if its length differs from what has been written to it.
+    fn report_wrong_length(&self) -> io::Result<()> {
+        let Some(file) = &self.file else { return Ok(()) };
+        let LogDigest { number, digest } = self.current;
+        let length = file.len().map_err(file_error("inspect", number))?;
+        if length != digest.length {
+            let problem = wrong_length(length, digest.length);
+            self.needed.report_damage(&*self.folder, FileId::Log(number), problem);
         }
-
-        self.locations.cut(cut);
-        self.locations.trim(first, cut);
-        if !write.append.is_empty() {
-            self.locations.append(self.current.number, cut);
-        }
-        self.first = first;
-        self.next = cut + write.append.len() as u64;
-
-        self.snapshot = snapshot.unwrap_or(self.snapshot);
-        if let Some(stored) = &write.snapshot {
-            self.snapshot_digest = snapshots::digest_of(stored);
-        }
+        Ok(())
     }
 
-    /// Whether the next write begins a file, because the last one is full or damaged. The next
-    /// start could not read what follows the damage, and no snapshot can replace a file in use.
+    /// Checks that the current file is in place, or else that its loss can be repaired. The server
+    /// may have the last copy of the data in memory, so it should go on and save a snapshot.
     ///
-    /// Without a free inode, the last file keeps growing instead, so that votes can still be saved.
-    fn needs_new_file(&self) -> io::Result<bool> {
-        let Some(file) = &self.file else { return Ok(true) };
-        let id = FileId::Log(self.current.number);
-        let written = self.current.digest.length;
-        let length = file.len().map_err(file_error("inspect", self.current.number))?;
-        if length != written {
-            self.needed.report_damage(&*self.folder, id, wrong_length(length, written));
+    /// # Errors
+    /// If the file is lost and that repair is impossible: nobody watches the needed files, there is
+    /// no inode for the next one, or the whole log is gone, as from a directory that was emptied.
+    fn check_current_file(&self) -> io::Result<FileStatus> {
+        if !self.file.as_ref().is_some_and(|file| file.has_lost_name()) {
+            return Ok(FileStatus::InPlace);
         }
 
-        let is_due = written >= self.options.file_bytes || self.needed.is_damaged(id);
-        Ok(is_due && self.inodes.has_free(&*self.folder))
+        let can_repair = self.needed.is_watched()
+            && self.inodes.has_free(&*self.folder)
+            && Listing::list(&*self.folder).is_ok_and(|listing| !listing.logs.is_empty());
+        if can_repair {
+            return Ok(FileStatus::Lost);
+        }
+        Err(io::Error::other(format!("{} was deleted or moved", log_name(self.current.number))))
     }
+}
 
+/// Keeping the files that the next start needs, and removing the others.
+impl Log {
     /// The first log file that the next start needs. Without entries, that is the current one.
     fn oldest_needed_file(&self) -> u64 {
-        self.locations.oldest_file().unwrap_or(self.current.number)
+        self.metadata.locations.oldest_file().unwrap_or(self.current.number)
     }
 
     /// Tells `needed` which files the next start will read.
     pub(crate) fn publish_needed_files(&self) {
-        let snapshot = match self.snapshot {
-            NO_SNAPSHOT => None,
-            number => {
-                Some(NeededFile { id: FileId::Snapshot(number), digest: self.snapshot_digest })
-            }
-        };
+        let Metadata { snapshot: number, snapshot_digest: digest, .. } = self.metadata;
+        let snapshot =
+            (number != NO_SNAPSHOT).then_some(NeededFile { id: FileId::Snapshot(number), digest });
 
         let oldest = self.oldest_needed_file();
         let older = self.older_files.iter().filter(|log| log.number >= oldest);
@@ -249,26 +270,6 @@ impl Log {
             .chain([&self.current])
             .map(|log| NeededFile { id: FileId::Log(log.number), digest: log.digest });
         self.needed.set(snapshot.into_iter().chain(logs));
-    }
-
-    /// Whether somebody has moved, replaced or deleted the last file. The server still has its
-    /// data in memory, which may be the last copy, so it should go on and save a snapshot.
-    ///
-    /// # Errors
-    /// If the file is lost and that repair is impossible: nobody watches the needed files, there is
-    /// no inode for the next one, or the whole log is gone, as from a directory that was emptied.
-    fn is_file_lost(&self) -> io::Result<bool> {
-        if !self.file.as_ref().is_some_and(|file| file.has_lost_name()) {
-            return Ok(false);
-        }
-
-        if self.needed.is_watched()
-            && self.inodes.has_free(&*self.folder)
-            && Listing::list(&*self.folder).is_ok_and(|listing| !listing.logs.is_empty())
-        {
-            return Ok(true);
-        }
-        Err(io::Error::other(format!("{} was deleted or moved", log_name(self.current.number))))
     }
 
     /// Removes the log files before the first one that is needed. A power cut may bring them back,

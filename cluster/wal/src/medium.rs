@@ -21,6 +21,7 @@ use crate::{OpenError, snapshots};
 /// The interval at which a paused write checks for free disk space.
 const DISK_SPACE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The write-ahead log and the snapshots of one directory. Several tasks may write concurrently.
 pub(crate) struct Wal {
     space: Space,
     folder: Arc<dyn Folder>,
@@ -28,6 +29,7 @@ pub(crate) struct Wal {
     /// The number of the last snapshot file, or 0. This lock is held while a snapshot is written,
     /// and taken before the lock of the log.
     last_snapshot: Mutex<u64>,
+    /// Keeps other processes out of the directory.
     _lock: Box<dyn Lock>,
 }
 
@@ -37,7 +39,7 @@ impl Wal {
         Wal {
             space,
             folder: Arc::clone(&log.folder),
-            last_snapshot: Mutex::new(log.snapshot),
+            last_snapshot: Mutex::new(log.snapshot_number()),
             log: Mutex::new(log),
             _lock: lock,
         }
@@ -45,16 +47,19 @@ impl Wal {
 
     /// Blocks until `write` fits on the disk, or until the log has failed.
     fn wait_for_disk_space(&self, write: &Write) {
-        let must_wait = || !self.space.try_reserve(write) && self.log.lock().failed.is_none();
-        if must_wait() {
-            let path = self.folder.describe();
-            log::warn!(
-                target: "wal",
-                "{path}: the disk is full: writes are paused until disk space is freed"
-            );
-            while must_wait() {
-                labrt::sleep(DISK_SPACE_POLL_INTERVAL);
-            }
+        let must_wait =
+            || !self.space.try_reserve(write) && self.log.lock().ensure_writable().is_ok();
+        if !must_wait() {
+            return;
+        }
+
+        let path = self.folder.describe();
+        log::warn!(
+            target: "wal",
+            "{path}: the disk is full: writes are paused until disk space is freed"
+        );
+        while must_wait() {
+            labrt::sleep(DISK_SPACE_POLL_INTERVAL);
         }
     }
 
@@ -68,9 +73,7 @@ impl Wal {
         let number = *last + 1;
         let sync = {
             let log = self.log.lock();
-            if let Some(error) = log.failed {
-                return Err(error);
-            }
+            log.ensure_writable()?;
             log.options.sync
         };
 
@@ -84,10 +87,18 @@ impl Wal {
         }
     }
 
-    /// Marks the current snapshot as damaged, so that the server saves a new one.
-    fn report_damaged_snapshot(&self, number: u64, error: OpenError) {
-        // The advice in `Damaged` is for a server that cannot start, so it is left out here.
+    /// Logs why the current snapshot could not be read. Unless the cause lies outside the file, it
+    /// is marked as damaged, so that the server saves a new one.
+    fn report_unreadable_snapshot(&self, number: u64, error: OpenError) {
         let problem = match error {
+            // The file may be intact, and an attempt to replace it now would fail the log.
+            OpenError::Io { error, .. } if is_out_of_descriptors(&error) => {
+                let path = self.folder.describe();
+                let name = snapshot_name(number);
+                log::error!(target: "wal", "{path}: cannot open {name}: {error}");
+                return;
+            }
+            // The full message has advice for a server that cannot start, which is left out here.
             OpenError::Damaged { problem, .. } => problem,
             error => error.to_string(),
         };
@@ -106,36 +117,30 @@ impl Medium for Wal {
     }
 
     fn has_room(&self, bytes: usize) -> bool {
-        self.space.has_room(bytes)
+        self.space.fits_snapshot(bytes)
     }
 
     fn has_room_in_log(&self, bytes: usize) -> bool {
-        self.space.has_room_in_log(bytes)
+        self.space.fits_entries(bytes)
     }
 
     fn can_read(&self) -> bool {
         true
     }
 
+    /// Reads the file without the log's lock, so that a large snapshot does not hold up writes.
     fn read_snapshot(&self) -> Option<StoredSnapshot> {
         loop {
-            let number = self.log.lock().snapshot;
+            let number = self.log.lock().snapshot_number();
             if number == NO_SNAPSHOT {
                 return None;
             }
             match snapshots::load(&*self.folder, number) {
                 Ok(snapshot) => return Some(snapshot),
                 // A newer snapshot has replaced it in the meantime, so try again.
-                Err(_) if self.log.lock().snapshot != number => {}
-                // The file may be intact, and the attempt to replace it would fail the log.
-                Err(OpenError::Io { error, .. }) if is_out_of_descriptors(&error) => {
-                    let path = self.folder.describe();
-                    let name = snapshot_name(number);
-                    log::error!(target: "wal", "{path}: cannot open {name}: {error}");
-                    return None;
-                }
+                Err(_) if self.log.lock().snapshot_number() != number => {}
                 Err(error) => {
-                    self.report_damaged_snapshot(number, error);
+                    self.report_unreadable_snapshot(number, error);
                     return None;
                 }
             }

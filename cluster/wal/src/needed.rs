@@ -4,26 +4,23 @@
 //! the next start fails. Until then the server has all data in memory, and a new snapshot repairs
 //! the directory. So the log publishes which files it relies on, with their lengths and checksums,
 //! and the server keeps comparing the directory with this list.
+//!
+//! ```text
+//!   the log ── set, after each write ──▶ NeededFiles ◀── verify: look for damage ── the server
+//!           ◀─ is_damaged ──────────────             ─── missing_in ──────────────▶
+//! ```
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
-use crc32fast::Hasher;
-use labrt::Instant;
 use labrt::files::Folder;
 use parking_lot::Mutex;
 
+use crate::digest::Digest;
 use crate::directory::{log_name, snapshot_name};
-
-/// The most bytes that one call of [`NeededFiles::verify`] reads, so that it does not compete with
-/// the log for the disk.
-const VERIFIED_BYTES: u64 = 128 << 10;
-
-/// The least time between the starts of two passes over the files.
-const PASS_INTERVAL: Duration = Duration::from_secs(5);
+use crate::scrub::{self, Pass};
 
 /// A file of the log, by its number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -33,35 +30,12 @@ pub(crate) enum FileId {
 }
 
 impl FileId {
-    fn name(self) -> String {
+    pub(crate) fn name(self) -> String {
         match self {
             FileId::Log(number) => log_name(number),
             FileId::Snapshot(number) => snapshot_name(number),
         }
     }
-}
-
-/// The length and the CRC-32 of a file's content. The default is that of an empty file.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Digest {
-    pub(crate) length: u64,
-    pub(crate) checksum: u32,
-}
-
-impl Digest {
-    /// The digest after `bytes` have been appended.
-    pub(crate) fn with(self, bytes: &[u8]) -> Digest {
-        let mut hasher = Hasher::new_with_initial(self.checksum);
-        hasher.update(bytes);
-        Digest { length: self.length + bytes.len() as u64, checksum: hasher.finalize() }
-    }
-}
-
-/// The number of a log file, and what has been written to it.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct LogDigest {
-    pub(crate) number: u64,
-    pub(crate) digest: Digest,
 }
 
 /// A file that the next start will read, and what it should contain.
@@ -84,20 +58,13 @@ struct State {
     files: Vec<NeededFile>,
     /// Those of `files` that were found damaged, and former ones until they have been removed.
     damaged: BTreeSet<FileId>,
+    /// How far `verify` has come in reading the files.
     pass: Pass,
+    /// Whether `verify` has ever been called.
     is_watched: bool,
 }
 
-/// The progress of reading all needed files once.
-#[derive(Debug, Default)]
-struct Pass {
-    began: Option<Instant>,
-    /// The files that remain, as they were when the pass began. A file can only have grown since.
-    remaining: VecDeque<NeededFile>,
-    /// What has been read of the first of them.
-    read: Digest,
-}
-
+/// What the log calls.
 impl NeededFiles {
     /// Call this after a write, and before removing the files that it has made unnecessary. The
     /// current log file must come last.
@@ -139,11 +106,10 @@ impl NeededFiles {
     pub(crate) fn is_watched(&self) -> bool {
         self.state.lock().is_watched
     }
+}
 
-    fn ids(&self) -> Vec<FileId> {
-        self.state.lock().files.iter().map(|file| file.id).collect()
-    }
-
+/// What the server calls.
+impl NeededFiles {
     /// The names of the needed files that are no longer in `folder`, or that were found damaged.
     ///
     /// # Errors
@@ -166,68 +132,23 @@ impl NeededFiles {
     /// Call it several times a second, from one task.
     pub fn verify(&self, folder: &dyn Folder) {
         let now = labrt::now();
+
+        // Take the pass out of the state, so that the disk is read without the lock.
         let mut state = self.state.lock();
         state.is_watched = true;
         let files = state.files.clone();
         let mut pass = std::mem::take(&mut state.pass);
         drop(state);
 
-        self.check_lengths(folder, &files);
+        let report = |id, problem| self.report_damage(folder, id, problem);
+        scrub::check_lengths(folder, &files, report);
+        pass.restart_if_due(now, files);
+        pass.step(folder, report);
 
-        if pass.remaining.is_empty() && pass.began.is_none_or(|began| now - began >= PASS_INTERVAL)
-        {
-            pass = Pass { began: Some(now), remaining: files.into(), read: Digest::default() };
-        }
-        self.continue_pass(folder, &mut pass);
         self.state.lock().pass = pass;
     }
 
-    /// Reports the files with a wrong length. Only the last one may have grown since it was listed.
-    fn check_lengths(&self, folder: &dyn Folder, files: &[NeededFile]) {
-        for (index, &NeededFile { id, digest }) in files.iter().enumerate() {
-            let Ok(length) = folder.open_read_only(&id.name()).and_then(|file| file.len()) else {
-                continue;
-            };
-            let may_have_grown = index + 1 == files.len();
-            let is_plausible =
-                if may_have_grown { length >= digest.length } else { length == digest.length };
-            if !is_plausible {
-                self.report_damage(folder, id, wrong_length(length, digest.length));
-            }
-        }
+    fn ids(&self) -> Vec<FileId> {
+        self.state.lock().files.iter().map(|file| file.id).collect()
     }
-
-    /// Reads up to [`VERIFIED_BYTES`] more, and checks the digest of each file that it finishes.
-    fn continue_pass(&self, folder: &dyn Folder, pass: &mut Pass) {
-        let mut budget = VERIFIED_BYTES;
-        while let Some(&NeededFile { id, digest: written }) = pass.remaining.front() {
-            // That a file cannot be opened proves no damage: the process may be out of file
-            // descriptors, or the file may be gone, which `missing_in` notices.
-            if let Ok(file) = folder.open_read_only(&id.name()) {
-                if pass.read.length == 0 {
-                    file.evict(); // the next start may have to do without the page cache
-                }
-
-                let count = budget.min(written.length - pass.read.length);
-                budget -= count;
-                let mut bytes = vec![0; count as usize];
-                match file.read_at(pass.read.length, &mut bytes).map(|()| pass.read.with(&bytes)) {
-                    Ok(read) if read.length < written.length => {
-                        pass.read = read;
-                        return;
-                    }
-                    Ok(read) if read == written => {}
-                    Ok(_) => self.report_damage(folder, id, "checksum mismatch"),
-                    Err(error) => self.report_damage(folder, id, error),
-                }
-            }
-            pass.remaining.pop_front();
-            pass.read = Digest::default();
-        }
-    }
-}
-
-/// Describes a file of `length` bytes, to which the log has `written` a different number.
-pub(crate) fn wrong_length(length: u64, written: u64) -> String {
-    format!("it has {length} bytes instead of {written}")
 }

@@ -4,15 +4,18 @@
 //! was found. Only then does [`repair`] clean up what a crash may have left behind.
 
 use std::io;
+use std::ops::RangeInclusive;
 
-use labrt::StoredSnapshot;
 use labrt::files::{File, Folder};
+use labrt::{Content, StoredSnapshot};
 
+use crate::digest::LogDigest;
 use crate::directory::{Listing, log_name, remove, snapshot_name, sync_directory};
 use crate::error::cannot;
-use crate::needed::LogDigest;
+use crate::metadata::Metadata;
 use crate::records::NO_SNAPSHOT;
 use crate::replay::{LogEnd, Visit, replay};
+use crate::sectors::Position;
 use crate::state::State;
 use crate::{OpenError, Options, snapshots};
 
@@ -22,6 +25,30 @@ pub(crate) struct Loaded {
     /// `None` if there is no log yet.
     pub(crate) end: Option<LogEnd>,
     pub(crate) snapshot: Option<StoredSnapshot>,
+}
+
+impl Loaded {
+    /// Separates what the open log must remember from the data that goes to the server.
+    pub(crate) fn into_parts(self) -> (Metadata, Content) {
+        let Loaded { state, snapshot, .. } = self;
+        let metadata = Metadata {
+            header: state.header.clone(),
+            first: state.first,
+            next: state.next(),
+            locations: state.locations,
+            snapshot: state.snapshot,
+            snapshot_digest: snapshot.as_ref().map(snapshots::digest_of).unwrap_or_default(),
+        };
+        (metadata, Content { header: state.header, records: state.entries, snapshot })
+    }
+
+    /// The numbers of the log files from the oldest with an entry to the last with a complete
+    /// write. Files are numbered from 1, so without a log the range matches none of them.
+    fn needed_logs(&self) -> RangeInclusive<u64> {
+        let last = self.end.as_ref().map_or(0, |end| end.file);
+        let first = self.state.locations.oldest_file().unwrap_or(last);
+        first..=last
+    }
 }
 
 /// Reads log and snapshot, and changes nothing. Calls `visit` for each record of the log.
@@ -51,6 +78,8 @@ pub(crate) struct Repaired {
     pub(crate) last_file: Option<Box<dyn File>>,
     /// All of them, oldest first.
     pub(crate) logs: Vec<LogDigest>,
+    /// Where the next write continues the chain of checksums.
+    pub(crate) position: Position,
 }
 
 /// Removes an unfinished write and unneeded files. Also makes everything durable that was read:
@@ -72,21 +101,31 @@ pub(crate) fn repair(
     if options.sync {
         sync_directory(folder)?;
     }
+    remove_unneeded_files(folder, listing, loaded)?;
 
-    let last = end.as_ref().map_or(0, |end| end.file);
-    let needed = state.locations.oldest_file().unwrap_or(last)..=last;
+    let needed = loaded.needed_logs();
+    let logs = state.files.iter().copied().filter(|log| needed.contains(&log.number)).collect();
+    let position = end.as_ref().map_or(Position::START, |end| end.position);
+    Ok(Repaired { last_file, logs, position })
+}
+
+/// Removes the log files and snapshots that are obsolete, or whose creation was interrupted.
+fn remove_unneeded_files(
+    folder: &dyn Folder,
+    listing: &Listing,
+    loaded: &Loaded,
+) -> io::Result<()> {
+    let needed = loaded.needed_logs();
     for &number in listing.logs.iter().filter(|number| !needed.contains(number)) {
         remove(folder, &log_name(number))?;
     }
-    for &number in listing.snapshots.iter().filter(|number| **number != state.snapshot) {
+    for &number in listing.snapshots.iter().filter(|number| **number != loaded.state.snapshot) {
         remove(folder, &snapshot_name(number))?;
     }
     for name in &listing.temporary {
         remove(folder, name)?;
     }
-
-    let logs = state.files.iter().copied().filter(|log| needed.contains(&log.number)).collect();
-    Ok(Repaired { last_file, logs })
+    Ok(())
 }
 
 /// Opens the last log file, and makes it end durably with its last complete write.
@@ -101,8 +140,8 @@ fn repair_last_file(
         file.truncate(end.length).map_err(cannot("truncate", &name))?;
     }
 
-    // The last group is written again, because a sync does not write data that an earlier sync has
-    // failed to write.
+    // Repeat the last write. If its sync has failed, the system may consider its pages clean
+    // although they never reached the device, and another sync alone would skip them.
     file.write_at(end.last_group_offset, &end.last_group).map_err(cannot("write", &name))?;
     if options.sync {
         file.sync().map_err(cannot("sync", &name))?;

@@ -5,19 +5,17 @@
 //! it. Such a write never returned, so the server has acknowledged nothing that depends on it.
 //! Anything else that cannot be read is damage. It is reported, and the directory stays unchanged.
 //!
-//! A *group* is the data of one write. It fills whole [sectors], whose checksums depend on the
-//! group's [`Position`] in the log.
+//! This module chooses the files and checks that they hold all entries. [`LogFile`] parses each
+//! into *groups*, the sectors of one write, and [`State`] applies the records in those.
 
-use std::ops::Range;
-
-use labrt::files::{Folder, SECTOR};
+use labrt::files::Folder;
 
 use crate::OpenError;
 use crate::directory::log_name;
 use crate::error::path_of;
-use crate::needed::{Digest, LogDigest};
-use crate::records::{self, FileHeader, HeaderError, Record};
-use crate::sectors::{self, Position, Sector};
+use crate::log_file::LogFile;
+use crate::records::Record;
+use crate::sectors::Position;
 use crate::state::State;
 
 /// Where the log ends, and so where the next write goes.
@@ -50,6 +48,8 @@ pub(crate) fn replay(
 ) -> Result<Option<(State, LogEnd)>, OpenError> {
     let numbers = after_last_gap(numbers);
     let Some((state, end)) = replay_part(folder, numbers, visit)? else { return Ok(None) };
+
+    // The log must not begin before the first entry that these files hold.
     if state.first < state.first_loaded {
         let first = state.first;
         let last = state.first_loaded - 1;
@@ -59,8 +59,8 @@ pub(crate) fn replay(
     Ok(Some((state, end)))
 }
 
-/// The file numbers after the last gap. Files before a gap were removed, and a power cut has
-/// brought them back.
+/// The file numbers after the last gap, such as `[5, 6]` for `[2, 3, 5, 6]`. Files before a gap
+/// were removed, and a power cut has brought them back.
 pub(crate) fn after_last_gap(numbers: &[u64]) -> &[u64] {
     let gap = numbers.windows(2).rposition(|pair| pair[0] + 1 != pair[1]);
     &numbers[gap.map_or(0, |gap| gap + 1)..]
@@ -84,8 +84,8 @@ pub(crate) fn replay_part(
             previous_end: end.as_ref().map(|end| end.position),
             bytes: &bytes,
         };
-        match file.read(&mut state, visit)? {
-            Some(read) => end = Some(read),
+        match file.replay(&mut state, visit)? {
+            Some(end_of_file) => end = Some(end_of_file),
             // The write that created this file is unfinished, so the log ends before it.
             None => break,
         }
@@ -101,149 +101,4 @@ fn read_whole(folder: &dyn Folder, name: &str) -> Result<Vec<u8>, OpenError> {
         Ok(bytes)
     };
     read().map_err(OpenError::io("read", path_of(folder, name)))
-}
-
-/// A group whose sectors are all valid.
-struct Group<'a> {
-    sectors: &'a [u8],
-    /// Where the records are in the sectors' payload.
-    records: Range<usize>,
-}
-
-/// One log file, read into memory.
-struct LogFile<'a> {
-    name: &'a str,
-    number: u64,
-    is_last: bool,
-    /// The position at the end of the previous file.
-    previous_end: Option<Position>,
-    bytes: &'a [u8],
-}
-
-impl LogFile<'_> {
-    /// Applies all groups. Returns `None` if the first one is unfinished.
-    fn read(&self, state: &mut State, visit: &mut Visit<'_>) -> Result<Option<LogEnd>, OpenError> {
-        let Some(mut position) = self.read_header()? else { return Ok(None) };
-
-        let mut offset = 0;
-        let mut last_group_offset = 0;
-        let mut payload = Vec::new();
-        while offset < self.bytes.len() {
-            let Some(Group { sectors, records }) = self.group_at(position, offset)? else { break };
-            payload.clear();
-            sectors::extract_payload(sectors, &mut payload);
-            let applied = records::parse(&payload[records], |record| {
-                visit(self.name, offset as u64, record);
-                state.apply(self.number, self.previous_end.is_none(), record)
-            });
-            applied.map_err(|problem| self.damaged(offset, &problem))?;
-
-            position = position.after(sectors);
-            last_group_offset = offset;
-            offset += sectors.len();
-        }
-        if offset == 0 {
-            return Ok(None);
-        }
-
-        let digest = Digest::default().with(&self.bytes[..offset]);
-        state.files.push(LogDigest { number: self.number, digest });
-        Ok(Some(LogEnd {
-            file: self.number,
-            length: offset as u64,
-            unfinished: offset < self.bytes.len(),
-            last_group: self.bytes[last_group_offset..offset].to_vec(),
-            last_group_offset: last_group_offset as u64,
-            position,
-        }))
-    }
-
-    /// Checks the header of the file and returns the position of its first group. Returns `None` if
-    /// the write that created the file is unfinished.
-    fn read_header(&self) -> Result<Option<Position>, OpenError> {
-        let first = self.sector(0);
-        if first.len() < SECTOR || first.iter().all(|&byte| byte == 0) {
-            // If this can be an unfinished first write, no write to this file has ever returned.
-            let position = match self.previous_end {
-                Some(position) => position,
-                None if self.number == 1 => Position::START,
-                None => return Err(self.damaged(0, "the file header is missing")),
-            };
-            self.check_unfinished(position, 0)?;
-            return Ok(None);
-        }
-
-        let header = FileHeader::read(first).map_err(|error| match error {
-            HeaderError::NotALog => {
-                self.damaged(0, "this is not a log file, or its beginning is damaged")
-            }
-            HeaderError::UnknownVersion(version) => {
-                OpenError::UnknownVersion { file: self.name.to_owned(), version }
-            }
-        })?;
-        if header.number != self.number {
-            let problem =
-                format!("the file was renamed: its header has the number {}", header.number);
-            return Err(self.damaged(0, &problem));
-        }
-        match self.previous_end {
-            Some(previous_end) if previous_end != header.position => {
-                Err(self.damaged(0, "the file is not the continuation of the previous log file"))
-            }
-            _ => Ok(Some(header.position)),
-        }
-    }
-
-    /// The group at `offset`. `None` if it is unfinished.
-    fn group_at(&self, position: Position, offset: usize) -> Result<Option<Group<'_>>, OpenError> {
-        let unfinished = || self.check_unfinished(position, offset).map(|()| None);
-
-        let first = self.sector(offset);
-        if first.len() < SECTOR {
-            return unfinished();
-        }
-        match position.classify(0, first) {
-            Sector::Empty => return unfinished(),
-            Sector::Wrong => return Err(self.damaged(offset, "checksum mismatch")),
-            Sector::Valid => {}
-        }
-
-        // The first sector tells how many more belong to the group.
-        let records = records::extent(first, offset == 0);
-        let count = records.end.div_ceil(sectors::PAYLOAD);
-        for index in 1..count {
-            let sector = self.sector(offset + index * SECTOR);
-            if sector.len() < SECTOR || position.classify(index, sector) != Sector::Valid {
-                return unfinished();
-            }
-        }
-        Ok(Some(Group { sectors: &self.bytes[offset..offset + count * SECTOR], records }))
-    }
-
-    /// Checks that everything from `offset` on can be an unfinished write: each sector belongs to
-    /// it or was never written.
-    fn check_unfinished(&self, position: Position, offset: usize) -> Result<(), OpenError> {
-        for (index, sector) in self.bytes[offset..].chunks_exact(SECTOR).enumerate() {
-            if position.classify(index, sector) == Sector::Wrong {
-                let problem = "checksum mismatch";
-                return Err(self.damaged(offset + index * SECTOR, problem));
-            }
-        }
-        if !self.is_last {
-            return Err(
-                self.damaged(offset, "the file is truncated, although it is not the last one")
-            );
-        }
-        Ok(())
-    }
-
-    /// The sector at `offset`. It is shorter if the file ends within it.
-    fn sector(&self, offset: usize) -> &[u8] {
-        let end = self.bytes.len().min(offset + SECTOR);
-        self.bytes.get(offset..end).unwrap_or_default()
-    }
-
-    fn damaged(&self, offset: usize, problem: &str) -> OpenError {
-        OpenError::damaged(self.name.to_owned(), offset as u64, problem)
-    }
 }

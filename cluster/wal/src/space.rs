@@ -4,6 +4,12 @@
 //! can be written, but the last log file can still grow. It may do so by a limited amount, because
 //! the cluster can serve reads only while it can commit the writes that it has already accepted,
 //! and the empty entry of each new leader.
+//!
+//! | a write with | needs these free bytes | once the inodes have run out, it |
+//! |---|---|---|
+//! | a snapshot | its size and [`RESERVED_BYTES`] | does not fit |
+//! | entries | their size and [`RESERVED_BYTES`] | fits up to [`MAX_LOGGED_WITHOUT_INODES`] |
+//! | neither, such as a vote | [`MIN_FREE_BYTES`] | still fits |
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,18 +19,22 @@ use labrt::Write;
 use labrt::files::{self, Folder};
 
 /// Bytes of the disk that entries and snapshots leave free, for votes and other small files.
-const RESERVE: u64 = 64 << 10;
+const RESERVED_BYTES: u64 = 64 << 10;
 
 /// The free bytes that a write without entries or a snapshot needs.
 const MIN_FREE_BYTES: u64 = 8 << 10;
 
 /// With fewer free inodes than this, a disk counts as full. The last ones are left for a snapshot
 /// that is being written, and for the next log files.
-const MIN_FREE_FILES: u64 = 8;
+const MIN_FREE_INODES: u64 = 8;
 
 /// The bytes of entries that the log takes once the inodes have run out. This must exceed the
 /// largest entry. It needs a limit because no snapshot compacts the log, which is also in memory.
 const MAX_LOGGED_WITHOUT_INODES: u64 = 64 << 20;
+
+/// The file that [`Inodes::probe`] creates. It is named like an unfinished snapshot, so that every
+/// version of this crate removes it if a crash leaves it behind.
+const PROBE_FILE: &str = "snapshot-probe.tmp";
 
 /// Free bytes on the disk with this directory. `u64::MAX` if the system does not know. A disk
 /// that reports no free inodes counts as full, with at most 8 KiB free.
@@ -33,67 +43,6 @@ pub fn free_bytes(dir: &Path) -> u64 {
     let dir = dir.parent().filter(|_| dir.is_file()).unwrap_or(dir);
     files::open(dir)
         .map_or(u64::MAX, |folder| FreeSpace::of(&*folder, Inodes::Counted).for_snapshots())
-}
-
-/// The file that tests a count of free inodes. Its name is that of an unfinished snapshot, so any
-/// release removes it after a crash.
-const PROBE: &str = "snapshot-probe.tmp";
-
-/// Whether a disk's count of free inodes means anything.
-#[derive(Clone, Copy)]
-pub(crate) enum Inodes {
-    Counted,
-    /// The file system has no limit and always reports 0, as older clients of CephFS do.
-    Unlimited,
-}
-
-impl Inodes {
-    /// Tests a count of 0 by creating a file. The caller must have locked `folder`.
-    pub(crate) fn probe(folder: &dyn Folder) -> Inodes {
-        let reports_none = || !Inodes::Counted.has_free(folder);
-        let can_create = || folder.create(PROBE).map(drop).and_then(|()| folder.remove(PROBE));
-        // Measure again afterwards, because somebody may have freed an inode just now.
-        if reports_none() && can_create().is_ok() && reports_none() {
-            Inodes::Unlimited
-        } else {
-            Inodes::Counted
-        }
-    }
-
-    /// Whether `folder` has an inode for one more file.
-    pub(crate) fn has_free(self, folder: &dyn Folder) -> bool {
-        let (_, free_inodes) = self.free_in(folder);
-        free_inodes > 0
-    }
-
-    /// The free bytes and the free inodes of `folder`.
-    fn free_in(self, folder: &dyn Folder) -> (u64, u64) {
-        match (self, folder.free_bytes_and_files()) {
-            (Inodes::Unlimited, (bytes, _)) => (bytes, u64::MAX),
-            (Inodes::Counted, free) => free,
-        }
-    }
-}
-
-/// One measurement of a disk.
-#[derive(Clone, Copy)]
-struct FreeSpace {
-    bytes: u64,
-    has_inodes: bool,
-}
-
-impl FreeSpace {
-    const UNLIMITED: FreeSpace = FreeSpace { bytes: u64::MAX, has_inodes: true };
-
-    fn of(folder: &dyn Folder, inodes: Inodes) -> FreeSpace {
-        let (bytes, files) = inodes.free_in(folder);
-        FreeSpace { bytes, has_inodes: files >= MIN_FREE_FILES }
-    }
-
-    /// The bytes that a new file can use, which is next to nothing without inodes.
-    fn for_snapshots(self) -> u64 {
-        if self.has_inodes { self.bytes } else { self.bytes.min(MIN_FREE_BYTES) }
-    }
 }
 
 /// The space that is left for one log.
@@ -111,28 +60,29 @@ impl Space {
     }
 
     /// Whether a snapshot of this size fits.
-    pub(crate) fn has_room(&self, bytes: usize) -> bool {
-        self.measure().for_snapshots() >= RESERVE + bytes as u64
+    pub(crate) fn fits_snapshot(&self, bytes: usize) -> bool {
+        self.measure().for_snapshots() >= RESERVED_BYTES + bytes as u64
     }
 
     /// Whether entries of this size fit.
-    pub(crate) fn has_room_in_log(&self, bytes: usize) -> bool {
-        self.for_entries(self.measure()) >= RESERVE + bytes as u64
+    pub(crate) fn fits_entries(&self, bytes: usize) -> bool {
+        self.for_entries(self.measure()) >= RESERVED_BYTES + bytes as u64
     }
 
-    /// Whether `write` fits. If so, the caller must carry it out, because it is counted.
+    /// Whether `write` fits. If so, the caller must carry it out, because during a shortage of
+    /// inodes this charges its entries to the allowance of [`MAX_LOGGED_WITHOUT_INODES`].
     pub(crate) fn try_reserve(&self, write: &Write) -> bool {
         let entry_bytes: u64 = write.append.iter().map(|entry| entry.len() as u64).sum();
         let free = self.measure();
         let fits = match &write.snapshot {
             Some(stored) => {
-                free.for_snapshots() >= RESERVE + entry_bytes + stored.data.len() as u64
+                free.for_snapshots() >= RESERVED_BYTES + entry_bytes + stored.data.len() as u64
             }
-            None if entry_bytes > 0 => self.for_entries(free) >= RESERVE + entry_bytes,
+            None if entry_bytes > 0 => self.for_entries(free) >= RESERVED_BYTES + entry_bytes,
             None => free.bytes >= MIN_FREE_BYTES,
         };
 
-        if fits && !free.has_inodes {
+        if fits && !free.has_enough_inodes() {
             self.logged_without_inodes.fetch_add(entry_bytes, Ordering::Relaxed);
         }
         fits
@@ -144,18 +94,75 @@ impl Space {
             Some(folder) => FreeSpace::of(&**folder, self.inodes),
             None => FreeSpace::UNLIMITED,
         };
-        if free.has_inodes {
+        if free.has_enough_inodes() {
             self.logged_without_inodes.store(0, Ordering::Relaxed);
         }
         free
     }
 
-    /// The bytes by which the log can grow, including the [`RESERVE`].
+    /// The bytes by which the log can grow, including the [`RESERVED_BYTES`].
     fn for_entries(&self, free: FreeSpace) -> u64 {
-        if free.has_inodes {
+        if free.has_enough_inodes() {
             return free.bytes;
         }
         let logged = self.logged_without_inodes.load(Ordering::Relaxed);
-        free.bytes.min(RESERVE + MAX_LOGGED_WITHOUT_INODES.saturating_sub(logged))
+        free.bytes.min(RESERVED_BYTES + MAX_LOGGED_WITHOUT_INODES.saturating_sub(logged))
+    }
+}
+
+/// One measurement of a disk.
+#[derive(Clone, Copy)]
+struct FreeSpace {
+    bytes: u64,
+    inodes: u64,
+}
+
+impl FreeSpace {
+    const UNLIMITED: FreeSpace = FreeSpace { bytes: u64::MAX, inodes: u64::MAX };
+
+    fn of(folder: &dyn Folder, inodes: Inodes) -> FreeSpace {
+        let (bytes, reported_inodes) = folder.free_bytes_and_files();
+        match inodes {
+            Inodes::Counted => FreeSpace { bytes, inodes: reported_inodes },
+            Inodes::Unlimited => FreeSpace { bytes, inodes: u64::MAX },
+        }
+    }
+
+    fn has_enough_inodes(self) -> bool {
+        self.inodes >= MIN_FREE_INODES
+    }
+
+    /// The bytes that a new file can use, which is next to nothing without inodes.
+    fn for_snapshots(self) -> u64 {
+        if self.has_enough_inodes() { self.bytes } else { self.bytes.min(MIN_FREE_BYTES) }
+    }
+}
+
+/// Whether a disk's count of free inodes means anything.
+#[derive(Clone, Copy)]
+pub(crate) enum Inodes {
+    Counted,
+    /// The file system has no limit and always reports 0, as older clients of CephFS do.
+    Unlimited,
+}
+
+impl Inodes {
+    /// Finds out which kind of disk this is: if it reports no free inodes but can create a file, it
+    /// does not count them. The caller must have locked `folder`.
+    pub(crate) fn probe(folder: &dyn Folder) -> Inodes {
+        let reports_none = || !Inodes::Counted.has_free(folder);
+        let can_create =
+            || folder.create(PROBE_FILE).map(drop).and_then(|()| folder.remove(PROBE_FILE));
+        // Measure again afterwards, because somebody may have freed an inode just now.
+        if reports_none() && can_create().is_ok() && reports_none() {
+            Inodes::Unlimited
+        } else {
+            Inodes::Counted
+        }
+    }
+
+    /// Whether `folder` has an inode for one more file.
+    pub(crate) fn has_free(self, folder: &dyn Folder) -> bool {
+        FreeSpace::of(folder, self).inodes > 0
     }
 }

@@ -12,8 +12,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crate::digest::LogDigest;
 use crate::locations::EntryLocations;
-use crate::needed::LogDigest;
 use crate::records::Record;
 
 /// The state that results from replaying the log up to the end of some group. A group is the data
