@@ -7,9 +7,10 @@ use labrt::files::{Folder, SECTOR, SimFolder};
 use labrt::{StoredSnapshot, Write};
 use wal::OpenError;
 
+use crate::fixtures::{FIRST_LOG, SECOND_LOG, SNAPSHOT};
 use crate::{Content, content_of, open};
 
-const FIRST_LOG: &str = "log-0000000000000001";
+const THIRD_LOG: &str = "log-0000000000000003";
 
 /// The last write of [`filled_directory`] has an entry of this size, and so takes three sectors.
 const LAST_ENTRY_BYTES: usize = 1100;
@@ -52,6 +53,11 @@ fn open_and_check(folder: &SimFolder, expected: &Content, what: &str) -> Result<
             Err(error)
         }
     }
+}
+
+/// Asserts that a directory is rejected and left unchanged, and returns the error message.
+fn refusal_of(folder: &SimFolder, what: &str) -> String {
+    open_and_check(folder, &Content::default(), what).expect_err("refused").to_string()
 }
 
 /// Sets one byte of file `name` in a copy of `folder`, and checks that the error blames that file.
@@ -102,37 +108,36 @@ fn every_flipped_byte_is_refused_or_harmless() {
 /// A lost sector is tolerated only in the last write, which may never have returned.
 #[test]
 fn a_lost_sector_before_the_last_write_is_refused() {
-    let (folder, expected) = filled_directory();
-    let name = FIRST_LOG;
-    let bytes = folder.read(name).unwrap();
+    let (folder, _) = filled_directory();
+    let bytes = folder.read(FIRST_LOG).unwrap();
 
     let earlier_sectors = bytes.len() / SECTOR - LAST_WRITE_SECTORS;
     for sector in 0..earlier_sectors {
         let mut damaged = bytes.clone();
         damaged[sector * SECTOR..][..SECTOR].fill(0);
         let copy = folder.after_kill();
-        copy.put(name, damaged);
-        let error = open_and_check(&copy, &expected, "a lost sector").expect_err("refused");
-        assert!(error.to_string().contains(name), "{error}");
+        copy.put(FIRST_LOG, damaged);
+
+        let error = refusal_of(&copy, "a lost sector");
+        assert!(error.contains(FIRST_LOG), "{error}");
     }
 }
 
 #[test]
 fn a_missing_file_is_refused() {
-    let (folder, expected) = filled_directory();
-    for (name, problem) in [
-        (FIRST_LOG, "there are snapshots but no log"),
-        ("snapshot-0000000000000001", "the file is gone"),
-    ] {
+    let (folder, _) = filled_directory();
+    let cases = [(FIRST_LOG, "there are snapshots but no log"), (SNAPSHOT, "the file is gone")];
+    for (name, problem) in cases {
         let copy = folder.after_kill();
         copy.remove(name).unwrap();
-        let error = open_and_check(&copy, &expected, name).expect_err("refused").to_string();
+        let error = refusal_of(&copy, name);
         assert!(error.contains(problem), "{error}");
     }
 }
 
 #[test]
 fn a_missing_older_log_file_is_noticed() {
+    // Each write takes a sector, so these fill several log files of 4 KiB.
     let folder = SimFolder::new();
     let disk = open(&folder).unwrap();
     for number in 0..30_u8 {
@@ -146,8 +151,7 @@ fn a_missing_older_log_file_is_noticed() {
     for name in &names[..names.len() - 1] {
         let copy = folder.after_kill();
         copy.remove(name).unwrap();
-        let error =
-            open_and_check(&copy, &Content::default(), name).expect_err("refused").to_string();
+        let error = refusal_of(&copy, name);
         assert!(error.contains("are missing") && error.contains("damaged at byte"), "{error}");
     }
 }
@@ -161,11 +165,10 @@ fn an_empty_file_is_accepted_only_as_the_next_of_the_log() {
 
     let (folder, expected) = filled_directory();
     let continued = folder.after_kill();
-    continued.put("log-0000000000000002", Vec::new());
+    continued.put(SECOND_LOG, Vec::new());
     assert!(open_and_check(&continued, &expected, "the next file").is_ok());
 
-    folder.put("log-0000000000000003", Vec::new());
-    let error =
-        open_and_check(&folder, &expected, "a file after a gap").expect_err("refused").to_string();
+    folder.put(THIRD_LOG, Vec::new());
+    let error = refusal_of(&folder, "a file after a gap");
     assert!(error.contains("the file header is missing"), "{error}");
 }

@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use labrt::files::{File, Folder, Lock, SimFolder};
 
-/// The skipped step: any sync of the crate, or a repair at the start.
+/// A step that can be skipped: any sync of the crate, or a repair at the start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Skipped {
+pub enum Step {
     /// The sync of the log file after a *group*, the records that are written together.
     LogWrite,
     /// The sync of the directory after a new log file was created.
@@ -30,16 +30,16 @@ pub enum Skipped {
     Truncation,
 }
 
-impl Skipped {
-    pub const ALL: [Skipped; 8] = [
-        Skipped::LogWrite,
-        Skipped::NewLogName,
-        Skipped::Snapshot,
-        Skipped::SnapshotName,
-        Skipped::LogAtStart,
-        Skipped::NamesAtStart,
-        Skipped::LastGroupAtStart,
-        Skipped::Truncation,
+impl Step {
+    pub const ALL: [Step; 8] = [
+        Step::LogWrite,
+        Step::NewLogName,
+        Step::Snapshot,
+        Step::SnapshotName,
+        Step::LogAtStart,
+        Step::NamesAtStart,
+        Step::LastGroupAtStart,
+        Step::Truncation,
     ];
 }
 
@@ -53,25 +53,22 @@ struct UnsyncedNames {
 /// Passes all calls on to `inner`, except those of the step `skipped`, which do nothing.
 pub struct Forgetful {
     inner: SimFolder,
-    skipped: Skipped,
+    skipped: Step,
     names: UnsyncedNames,
 }
 
 impl Forgetful {
-    pub fn new(inner: SimFolder, skipped: Skipped) -> Forgetful {
+    pub fn new(inner: SimFolder, skipped: Step) -> Forgetful {
         Forgetful { inner, skipped, names: UnsyncedNames::default() }
     }
 
     /// Wraps a file. If it is a log file, its first sync counts as the step `first_log_sync`.
-    fn wrap_file(
-        &self,
-        name: &str,
-        inner: Box<dyn File>,
-        first_log_sync: Skipped,
-    ) -> Box<dyn File> {
-        let is_snapshot = name.starts_with("snapshot");
-        let first_sync = if is_snapshot { Skipped::Snapshot } else { first_log_sync };
-        let later_syncs = if is_snapshot { Skipped::Snapshot } else { Skipped::LogWrite };
+    fn wrap_file(&self, name: &str, inner: Box<dyn File>, first_log_sync: Step) -> Box<dyn File> {
+        let (first_sync, later_syncs) = if name.starts_with("snapshot") {
+            (Step::Snapshot, Step::Snapshot)
+        } else {
+            (first_log_sync, Step::LogWrite)
+        };
         let synced = AtomicBool::new(false);
         Box::new(ForgetfulFile { inner, skipped: self.skipped, first_sync, later_syncs, synced })
     }
@@ -82,11 +79,11 @@ impl Folder for Forgetful {
         if name.starts_with("log") {
             self.names.new_log.store(true, Ordering::Relaxed);
         }
-        Ok(self.wrap_file(name, self.inner.create(name)?, Skipped::LogWrite))
+        Ok(self.wrap_file(name, self.inner.create(name)?, Step::LogWrite))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
-        Ok(self.wrap_file(name, self.inner.open(name)?, Skipped::LogAtStart))
+        Ok(self.wrap_file(name, self.inner.open(name)?, Step::LogAtStart))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -102,9 +99,9 @@ impl Folder for Forgetful {
         let new_log = self.names.new_log.swap(false, Ordering::Relaxed);
         let new_snapshot = self.names.new_snapshot.swap(false, Ordering::Relaxed);
         let step = match (new_log, new_snapshot) {
-            (true, _) => Skipped::NewLogName,
-            (_, true) => Skipped::SnapshotName,
-            _ => Skipped::NamesAtStart,
+            (true, _) => Step::NewLogName,
+            (_, true) => Step::SnapshotName,
+            _ => Step::NamesAtStart,
         };
         if step == self.skipped { Ok(()) } else { self.inner.sync() }
     }
@@ -125,10 +122,10 @@ impl Folder for Forgetful {
 /// A file of a [`Forgetful`] directory.
 struct ForgetfulFile {
     inner: Box<dyn File>,
-    skipped: Skipped,
+    skipped: Step,
     /// Which steps its first sync and all its later ones count as.
-    first_sync: Skipped,
-    later_syncs: Skipped,
+    first_sync: Step,
+    later_syncs: Step,
     synced: AtomicBool,
 }
 
@@ -143,16 +140,15 @@ impl File for ForgetfulFile {
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         // A write to a reopened log file before its first sync is the repair of the last group.
-        let at_start =
-            self.first_sync == Skipped::LogAtStart && !self.synced.load(Ordering::Relaxed);
-        if at_start && self.skipped == Skipped::LastGroupAtStart {
+        let at_start = self.first_sync == Step::LogAtStart && !self.synced.load(Ordering::Relaxed);
+        if at_start && self.skipped == Step::LastGroupAtStart {
             return Ok(());
         }
         self.inner.write_at(offset, bytes)
     }
 
     fn truncate(&self, length: u64) -> io::Result<()> {
-        if self.skipped == Skipped::Truncation { Ok(()) } else { self.inner.truncate(length) }
+        if self.skipped == Step::Truncation { Ok(()) } else { self.inner.truncate(length) }
     }
 
     fn sync(&self) -> io::Result<()> {

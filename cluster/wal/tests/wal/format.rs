@@ -1,5 +1,8 @@
 //! The file format. Directories of older builds can be read, and newer ones are rejected with an
 //! error that names the version.
+//!
+//! For each version of the format, the repository has a *golden* directory that a build of that
+//! version has written. The tests read copies of it.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +12,10 @@ use wal::OpenError;
 
 use crate::{Content, content_of, open};
 
-/// Directories written by each version of the format. Never change one of them.
+/// In log files and in snapshots, the version follows a magic number of 8 bytes.
+const VERSION_OFFSET: usize = 8;
+
+/// The golden directory of a version. Never change its files.
 fn golden_path(version: u32) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/v{version}"))
 }
@@ -17,20 +23,23 @@ fn golden_path(version: u32) -> PathBuf {
 /// The writes that produced the golden directories. They use every kind of record, and fill several
 /// files. Write 9 drops the first two entries and saves the last snapshot, of 900 bytes.
 fn write_golden_content(disk: &Persister) {
-    let snapshot = |number: u8| {
-        Some(StoredSnapshot {
-            meta: vec![number; 4],
-            data: vec![number; 100 * usize::from(number)].into(),
-        })
-    };
+    const TRUNCATING_WRITE: u8 = 7;
+    const COMPACTING_WRITE: u8 = 9;
+    const SNAPSHOT_WRITES: [u8; 2] = [4, COMPACTING_WRITE];
+
     for number in 0..12_u8 {
+        // Bytes and sizes depend on the write's number, so that no two writes can be confused.
+        let entry = vec![number; 70 * usize::from(number)];
+        let data = vec![number; 100 * usize::from(number)];
+        let snapshot = StoredSnapshot { meta: vec![number; 4], data: data.into() };
+
         let write = Write {
             header: (number % 3 == 0).then(|| format!("header {number}").into_bytes()),
-            keep_records: (number == 7).then_some(4),
-            drop_front: if number == 9 { 2 } else { 0 },
-            append: vec![vec![number; 70 * usize::from(number)].into(), b"entry"[..].into()],
+            keep_records: (number == TRUNCATING_WRITE).then_some(4),
+            drop_front: if number == COMPACTING_WRITE { 2 } else { 0 },
+            append: vec![entry.into(), b"entry"[..].into()],
             erase_snapshot: false,
-            snapshot: if number % 5 == 4 { snapshot(number) } else { None },
+            snapshot: SNAPSHOT_WRITES.contains(&number).then_some(snapshot),
         };
         disk.write(write).unwrap();
     }
@@ -75,30 +84,30 @@ fn version_1_is_read() {
     assert_eq!(content_of(&open(&folder).unwrap()), expected);
 }
 
+/// A copy of `folder` in which the file `name` claims to have this `version`.
+fn with_version(folder: &SimFolder, name: &str, version: u8) -> SimFolder {
+    let copy = folder.after_kill();
+    let mut bytes = copy.read(name).unwrap();
+    bytes[VERSION_OFFSET] = version;
+    copy.put(name, bytes);
+    copy
+}
+
 #[test]
 fn an_unknown_version_is_refused_by_name() {
     let folder = load_directory(&golden_path(1));
     for name in folder.list().unwrap() {
-        let copy = folder.after_kill();
-        let mut bytes = copy.read(&name).unwrap();
+        let copy = with_version(&folder, &name, 2);
+        let message =
+            format!("{name} has format version 2, this build knows version 1: use a newer build");
 
-        // In both kinds of file, the version follows a magic number of 8 bytes.
-        bytes[8] = 2;
-        copy.put(&name, bytes);
-
-        // Older builds keep the previous snapshot, which `open` never reads. If that file was
-        // changed, `open` succeeds, and its lock keeps `check_on` out.
         match (open(&copy), wal::check_on(&copy)) {
             (Err(OpenError::UnknownVersion { file, version: 2 }), Err(error)) => {
                 assert_eq!(file, name);
-                assert_eq!(
-                    error.to_string(),
-                    format!(
-                        "{name} has format version 2, this build knows version 1: use a newer \
-                         build"
-                    )
-                );
+                assert_eq!(error.to_string(), message);
             }
+            // Older builds keep the previous snapshot, which `open` never reads. If that file was
+            // changed, `open` succeeds, and its lock keeps `check_on` out.
             (Ok(_), Err(OpenError::Locked { .. })) if name.starts_with("snapshot") => {}
             (opened, checked) => panic!("{name}: {opened:?}, {checked:?}"),
         }

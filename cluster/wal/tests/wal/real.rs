@@ -10,9 +10,12 @@ use labrt::files::{Folder as _, SimFolder};
 use labrt::{Node, Persister, StoredSnapshot, Write, WriteError, sim};
 use wal::{OpenError, Options};
 
-use crate::{content_after, content_of, random_write};
+use crate::fixtures::FIRST_LOG;
+use crate::{content_after, content_of, options, random_write};
 
-const FIRST_LOG: &str = "log-0000000000000001";
+// Values of `Options::file_bytes` with which no write begins a new log file, or every write does.
+const SINGLE_FILE: u64 = u64::MAX;
+const FILE_PER_WRITE: u64 = 1;
 
 /// The names and contents of the files in a directory.
 fn files_in(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
@@ -31,7 +34,7 @@ fn entry_write() -> Write {
 fn files_keep_what_was_written() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("deep/data");
-    let open = || wal::open(&path, Options { file_bytes: 4096, ..Options::default() });
+    let open = || wal::open(&path, options());
     let mut expected = content_of(&Persister::new());
     for _ in 0..5 {
         let disk = open().unwrap();
@@ -91,8 +94,15 @@ fn every_sync_is_reported() {
 
 // The directory or its files are changed while the log is open.
 
-/// Renaming stands in for a mount, which needs root. With files of one byte, each write creates a
-/// file, and the snapshot creates, renames and removes others.
+/// Opens a new log at `path`, and writes one entry to it.
+fn open_with_entry(path: &Path, file_bytes: u64) -> Persister {
+    let disk = wal::open(path, Options { file_bytes, ..Options::default() }).unwrap();
+    disk.write(entry_write()).unwrap();
+    disk
+}
+
+/// A volume is mounted over the open directory. No write may create, rename or remove a file on
+/// that volume. Renaming stands in for the mount, which needs root.
 #[test]
 fn a_directory_that_takes_over_the_path_is_left_alone() {
     let snapshot = StoredSnapshot { meta: Vec::new(), data: Arc::new(vec![1]) };
@@ -101,9 +111,8 @@ fn a_directory_that_takes_over_the_path_is_left_alone() {
         let directory = tempfile::tempdir().unwrap();
         let [path, volume, hidden] =
             ["data", "volume", "hidden"].map(|name| directory.path().join(name));
-        wal::open(&volume, Options::default()).unwrap().write(entry_write()).unwrap();
-        let disk = wal::open(&path, Options { file_bytes: 1, ..Options::default() }).unwrap();
-        disk.write(entry_write()).unwrap();
+        drop(open_with_entry(&volume, SINGLE_FILE));
+        let disk = open_with_entry(&path, FILE_PER_WRITE);
 
         // Another server's directory appears at the path of the open one.
         std::fs::rename(&path, hidden).unwrap();
@@ -115,84 +124,91 @@ fn a_directory_that_takes_over_the_path_is_left_alone() {
     }
 }
 
-/// The directory is deleted, moved, emptied, or replaced by an empty one.
-#[test]
-fn no_write_succeeds_that_the_next_start_would_miss() {
-    let changes: [fn(&Path); 4] = [
-        |path| std::fs::remove_dir_all(path).unwrap(),
-        |path| std::fs::rename(path, path.with_extension("old")).unwrap(),
-        |path| {
-            for file in files_in(path).keys() {
-                std::fs::remove_file(file).unwrap();
-            }
-        },
-        |path| {
-            std::fs::remove_dir_all(path).unwrap();
-            std::fs::create_dir(path).unwrap();
-        },
-    ];
-
-    for (number, change) in changes.into_iter().enumerate() {
-        // The write goes to the open file, or begins a new one.
-        for file_bytes in [u64::MAX, 1] {
-            let directory = tempfile::tempdir().unwrap();
-            let path = directory.path().join("data");
-            let disk = wal::open(&path, Options { file_bytes, ..Options::default() }).unwrap();
-            disk.write(entry_write()).unwrap();
-
-            change(&path);
-            assert_eq!(
-                disk.write(entry_write()),
-                Err(WriteError::Io),
-                "change {number}, {file_bytes}"
-            );
-        }
-    }
-}
-
-/// The log file is moved in two ways, or replaced by a copy or a symbolic link. In each case the
-/// open file keeps a link, so its link count reveals nothing.
-#[test]
-fn no_write_succeeds_to_a_file_that_has_lost_its_name() {
-    let changes: [fn(&Path, &Path) -> std::io::Result<()>; 4] = [
-        |log, other| std::fs::rename(log, other),
-        |log, other| std::fs::hard_link(log, other).and_then(|()| std::fs::remove_file(log)),
-        |log, other| std::fs::rename(log, other).and_then(|()| std::fs::copy(other, log).map(drop)),
-        |log, other| std::fs::rename(log, other).and_then(|()| symlink(other, log)),
-    ];
-
-    for (number, change) in changes.into_iter().enumerate() {
+/// Checks that a write fails after `change` was applied to the data directory, whether it goes to
+/// the open log file or begins a new one.
+fn assert_directory_change_is_noticed(what: &str, change: fn(&Path)) {
+    for file_bytes in [SINGLE_FILE, FILE_PER_WRITE] {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("data");
-        let disk = wal::open(&path, Options::default()).unwrap();
-        disk.write(entry_write()).unwrap();
+        let disk = open_with_entry(&path, file_bytes);
 
-        change(&path.join(FIRST_LOG), &directory.path().join("other")).unwrap();
-        assert_eq!(disk.write(entry_write()), Err(WriteError::Io), "change {number}");
+        change(&path);
+        assert_eq!(disk.write(entry_write()), Err(WriteError::Io), "{what}, {file_bytes}");
     }
 }
 
-/// The log file is moved or replaced, or the directory is covered, unmounted or emptied.
+#[test]
+fn no_write_succeeds_that_the_next_start_would_miss() {
+    assert_directory_change_is_noticed("deleted", |path| std::fs::remove_dir_all(path).unwrap());
+    assert_directory_change_is_noticed("moved", |path| {
+        std::fs::rename(path, path.with_extension("old")).unwrap();
+    });
+    assert_directory_change_is_noticed("emptied", |path| {
+        for file in files_in(path).keys() {
+            std::fs::remove_file(file).unwrap();
+        }
+    });
+    assert_directory_change_is_noticed("replaced by an empty one", |path| {
+        std::fs::remove_dir_all(path).unwrap();
+        std::fs::create_dir(path).unwrap();
+    });
+}
+
+/// Checks that a write fails after `change`, which gets the path of the open log file and an unused
+/// path outside its directory.
+fn assert_file_change_is_noticed(what: &str, change: fn(&Path, &Path) -> std::io::Result<()>) {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("data");
+    let disk = open_with_entry(&path, SINGLE_FILE);
+
+    change(&path.join(FIRST_LOG), &directory.path().join("other")).unwrap();
+    assert_eq!(disk.write(entry_write()), Err(WriteError::Io), "{what}");
+}
+
+/// In each case the open file keeps a name somewhere, so its link count reveals nothing.
+#[test]
+fn no_write_succeeds_to_a_file_that_has_lost_its_name() {
+    assert_file_change_is_noticed("renamed", |log, other| std::fs::rename(log, other));
+    assert_file_change_is_noticed("moved through a hard link", |log, other| {
+        std::fs::hard_link(log, other)?;
+        std::fs::remove_file(log)
+    });
+    assert_file_change_is_noticed("replaced by a copy", |log, other| {
+        std::fs::rename(log, other)?;
+        std::fs::copy(other, log).map(drop)
+    });
+    assert_file_change_is_noticed("replaced by a symbolic link", |log, other| {
+        std::fs::rename(log, other)?;
+        symlink(other, log)
+    });
+}
+
+/// Checks that a write fails after `change` was applied to a simulated directory at `/data`.
+fn assert_simulated_change_is_noticed(what: &str, change: fn(&SimFolder)) {
+    let run = sim::run(sim::Config::new(1), move || {
+        let folder = SimFolder::new();
+        folder.mount(&Node::current(), "/data");
+        let disk = open_with_entry(Path::new("/data"), SINGLE_FILE);
+
+        change(&folder);
+        disk.write(entry_write())
+    });
+    assert_eq!(run.result.unwrap(), Err(WriteError::Io), "{what}");
+}
+
 #[test]
 fn a_simulated_directory_behaves_in_the_same_way() {
-    let changes: [fn(&SimFolder); 5] = [
-        |folder| folder.rename(FIRST_LOG, "other").unwrap(),
-        |folder| folder.put(FIRST_LOG, folder.read(FIRST_LOG).unwrap()),
-        |_| SimFolder::new().mount(&Node::current(), "/data"),
-        |_| labrt::files::unmount(&Node::current(), Path::new("/data")),
-        SimFolder::delete_files,
-    ];
-
-    for (number, change) in changes.into_iter().enumerate() {
-        let run = sim::run(sim::Config::new(1), move || {
-            let folder = SimFolder::new();
-            folder.mount(&Node::current(), "/data");
-            let disk = wal::open("/data", Options::default()).unwrap();
-            disk.write(entry_write()).unwrap();
-
-            change(&folder);
-            disk.write(entry_write())
-        });
-        assert_eq!(run.result.unwrap(), Err(WriteError::Io), "change {number}");
-    }
+    assert_simulated_change_is_noticed("log file moved", |folder| {
+        folder.rename(FIRST_LOG, "other").unwrap();
+    });
+    assert_simulated_change_is_noticed("log file replaced by a copy", |folder| {
+        folder.put(FIRST_LOG, folder.read(FIRST_LOG).unwrap());
+    });
+    assert_simulated_change_is_noticed("covered by another mount", |_| {
+        SimFolder::new().mount(&Node::current(), "/data");
+    });
+    assert_simulated_change_is_noticed("unmounted", |_| {
+        labrt::files::unmount(&Node::current(), Path::new("/data"));
+    });
+    assert_simulated_change_is_noticed("emptied", SimFolder::delete_files);
 }
