@@ -1,28 +1,27 @@
-//! Drives a headless browser with a mouse and a keyboard, through the pipe of its debugging
-//! protocol.
+//! A headless browser, for the tests of generated HTML pages.
+//!
+//! [`browse`] loads a page once, and returns what its scripts have made of it. A [`Browser`] stays
+//! open, so that a test can use the mouse and the keyboard. Names such as `Page.navigate` are
+//! methods and events of the Chrome DevTools Protocol.
 //!
 //! Needs Chromium (`chromium`, or the program that `CHROMIUM` names).
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::Write as _;
-use std::process::Command;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::{Folder, Process, is_installed};
+use crate::devtools::DevTools;
+use crate::is_installed;
 
 /// The timeout for the page to reach an expected state, which allows for a busy machine.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Browser features that are disabled, because loading their pages takes a third of the startup
-/// time.
-const DISABLE_UNUSED_FEATURES: &str =
-    "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,SpareRendererForSitePerProcess";
+/// How long [`browse`] lets a page's timers run, in milliseconds of the browser's virtual time.
+const VIRTUAL_TIME_MS: u32 = 4000;
 
-/// The DevTools method that sets the size of the window.
-const RESIZE: &str = "Emulation.setDeviceMetricsOverride";
+const INITIAL_WINDOW: Window = Window { width: 1400, height: 800, is_phone: false };
 
 // The values of `buttons` in a mouse event, which tells which buttons are held down.
 const NO_BUTTON: u8 = 0;
@@ -37,29 +36,33 @@ const DRAG_STEPS: u8 = 5;
 /// A crash of the browser is not the fault of the page, so it is started again, at most twice.
 pub fn browse(name: &str, page: &str, fragment: &str) -> Option<(String, String)> {
     let program = installed_program()?;
+    let url =
+        format!("file://{}#{}", save_page(name, page).display(), fragment.replace(' ', "%20"));
 
-    // The test program is `target/debug/deps/NAME`, three levels below `target`.
-    let test = std::env::current_exe().unwrap();
-    let folder = test.ancestors().nth(3).unwrap().join("tmp").join(test.file_name().unwrap());
-    std::fs::create_dir_all(&folder).unwrap();
-    std::fs::write(folder.join(name), page).unwrap();
-
-    let url = format!("file://{}#{}", folder.join(name).display(), fragment.replace(' ', "%20"));
     let load = || Browser::launch(&program)?.load(&url);
-    let loaded = load().or_else(|_| load()).or_else(|_| load());
-    Some(loaded.unwrap_or_else(|problem| panic!("{program} did not load {url}: {problem}")))
+    match load().or_else(|_| load()).or_else(|_| load()) {
+        Ok(LoadedPage { html, console }) => Some((html, console)),
+        Err(problem) => panic!("{program} did not load {url}: {problem}"),
+    }
 }
 
-/// The value of `data-name` on the body.
+/// Writes `page` into this test program's folder under `target/tmp`, and returns its path.
+fn save_page(name: &str, page: &str) -> PathBuf {
+    // The test program is `target/debug/deps/NAME`, three levels below `target`.
+    let test = std::env::current_exe().unwrap();
+    let target = test.ancestors().nth(3).unwrap();
+    let folder = target.join("tmp").join(test.file_name().unwrap());
+    std::fs::create_dir_all(&folder).unwrap();
+
+    let path = folder.join(name);
+    std::fs::write(&path, page).unwrap();
+    path
+}
+
+/// The value of the first attribute `data-{name}` in the HTML that [`browse`] has returned.
 pub fn data<'a>(dom: &'a str, name: &str) -> &'a str {
     let start = dom.find(&format!("data-{name}=\"")).unwrap_or_else(|| panic!("no data-{name}"));
     dom[start..].split('"').nth(1).expect("a quoted value")
-}
-
-/// The parameters of [`RESIZE`].
-fn metrics(width: u32, height: u32, is_phone: bool) -> Value {
-    let scale = if is_phone { 2 } else { 1 };
-    json!({ "width": width, "height": height, "deviceScaleFactor": scale, "mobile": is_phone })
 }
 
 fn installed_program() -> Option<String> {
@@ -67,28 +70,34 @@ fn installed_program() -> Option<String> {
     is_installed(&program).then_some(program)
 }
 
-/// The command that starts the browser, with its settings and its log in `profile`.
-fn headless_command(program: &str, profile: &Folder) -> Command {
-    // The browser reads calls from descriptor 3 and writes to descriptor 4, so a shell connects
-    // those to the standard input and output.
-    let mut command = Command::new("sh");
-    command
-        .args(["-c", "exec \"$@\" 3<&0 4>&1 </dev/null >/dev/null", "sh", program])
-        .args(["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage"])
-        .args(["--no-first-run", "--disable-background-networking", "--disable-sync"])
-        .args([DISABLE_UNUSED_FEATURES, "--disable-component-update", "--remote-debugging-pipe"])
-        .arg(format!("--user-data-dir={}", profile.display()))
-        .stderr(File::create(profile.join("browser.log")).unwrap());
-    command
+/// A page after its scripts have run.
+struct LoadedPage {
+    html: String,
+    /// Errors and console messages, one on each line.
+    console: String,
+}
+
+/// The size of the window in CSS pixels, and the kind of device that it imitates.
+struct Window {
+    width: u32,
+    height: u32,
+    is_phone: bool,
+}
+
+impl Window {
+    /// The method that resizes the window.
+    const METHOD: &str = "Emulation.setDeviceMetricsOverride";
+
+    fn to_params(&self) -> Value {
+        let Window { width, height, is_phone } = *self;
+        let scale = if is_phone { 2 } else { 1 };
+        json!({ "width": width, "height": height, "deviceScaleFactor": scale, "mobile": is_phone })
+    }
 }
 
 /// A running browser with one tab. It exits when this value is dropped.
 pub struct Browser {
-    process: Process,
-    profile: Folder,
-    /// The id that directs calls to the tab. It is null until the tab has been opened.
-    session: Value,
-    last_call_id: u64,
+    devtools: DevTools,
     /// The names of the events that have arrived.
     events: BTreeSet<String>,
     /// Errors of the page's scripts, and messages in its console.
@@ -102,44 +111,40 @@ impl Browser {
     }
 
     fn launch(program: &str) -> Result<Browser, String> {
-        let profile = Folder::new("browser");
-        // Each message of the protocol ends with a zero byte.
-        let process = Process::with_separator(&mut headless_command(program, &profile), b'\0');
-        let mut browser = Browser {
-            process,
-            profile,
-            session: Value::Null,
-            last_call_id: 0,
-            events: BTreeSet::new(),
-            problems: Vec::new(),
-        };
+        let devtools = DevTools::launch(program);
+        let mut browser = Browser { devtools, events: BTreeSet::new(), problems: Vec::new() };
 
         // Open a tab, and subscribe to its events.
         let target = browser.try_call("Target.createTarget", json!({ "url": "about:blank" }))?;
         let attach = json!({ "targetId": target["targetId"], "flatten": true });
-        browser.session = browser.try_call("Target.attachToTarget", attach)?["sessionId"].take();
+        let mut attached = browser.try_call("Target.attachToTarget", attach)?;
+        browser.devtools.session = attached["sessionId"].take();
         for domain in ["Inspector", "Page", "Runtime", "Log"] {
             browser.try_call(&format!("{domain}.enable"), json!({}))?;
         }
-        browser.try_call(RESIZE, metrics(1400, 800, false))?;
+        browser.try_call(Window::METHOD, INITIAL_WINDOW.to_params())?;
         Ok(browser)
     }
 
-    /// Loads a page and lets its timers run. Returns its HTML, and the messages in the console.
-    fn load(mut self, url: &str) -> Result<(String, String), String> {
+    /// Loads a page and lets its timers run.
+    fn load(mut self, url: &str) -> Result<LoadedPage, String> {
         self.events.clear();
         self.try_call("Page.navigate", json!({ "url": url }))?;
         self.wait_for_event("Page.loadEventFired")?;
 
-        let time = json!({ "policy": "pauseIfNetworkFetchesPending", "budget": 4000 });
+        let time = json!({ "policy": "pauseIfNetworkFetchesPending", "budget": VIRTUAL_TIME_MS });
         self.try_call("Emulation.setVirtualTimePolicy", time)?;
         self.wait_for_event("Emulation.virtualTimeBudgetExpired")?;
 
-        let html = json!({ "expression": "document.documentElement.outerHTML" });
-        let html = self.try_call("Runtime.evaluate", html)?["result"]["value"].take();
-        Ok((html.as_str().ok_or("the page has no HTML")?.to_owned(), self.problems.join("\n")))
+        let query = json!({ "expression": "document.documentElement.outerHTML" });
+        let answer = self.try_call("Runtime.evaluate", query)?;
+        let html = answer["result"]["value"].as_str().ok_or("the page has no HTML")?;
+        Ok(LoadedPage { html: html.to_owned(), console: self.problems.join("\n") })
     }
+}
 
+/// Calls and events of the protocol.
+impl Browser {
     /// Calls a method of the Chrome DevTools Protocol, which must succeed.
     pub fn call(&mut self, method: &str, params: Value) -> Value {
         self.try_call(method, params).unwrap_or_else(|problem| panic!("{method}: {problem}"))
@@ -147,17 +152,10 @@ impl Browser {
 
     /// Sends a call and waits for its answer. Events that arrive meanwhile are recorded.
     fn try_call(&mut self, method: &str, params: Value) -> Result<Value, String> {
-        self.last_call_id += 1;
-        let mut call = json!({ "id": self.last_call_id, "method": method, "params": params });
-        if !self.session.is_null() {
-            call["sessionId"] = self.session.clone();
-        }
-        let input = self.process.child.stdin.as_mut().expect("it is piped");
-        let _ = input.write_all(format!("{call}\0").as_bytes()); // `receive` reports an exit
-
+        let id = self.devtools.send(method, params);
         loop {
             let mut message = self.receive()?;
-            if message["id"] == self.last_call_id {
+            if message["id"] == id {
                 return message.get_mut("result").map(Value::take).ok_or(message.to_string());
             }
         }
@@ -172,12 +170,7 @@ impl Browser {
 
     /// Reads the next message, and records it if it is an event.
     fn receive(&mut self) -> Result<Value, String> {
-        let message = self.process.line_with("", PAGE_TIMEOUT).ok_or_else(|| {
-            let log = std::fs::read_to_string(self.profile.join("browser.log"));
-            format!("the browser has exited or hangs\n{}", log.unwrap_or_default())
-        })?;
-        let message: Value = serde_json::from_str(&message).map_err(|error| error.to_string())?;
-
+        let message = self.devtools.receive(PAGE_TIMEOUT)?;
         match message["method"].as_str() {
             Some("Inspector.targetCrashed") => return Err("the tab has crashed".to_owned()),
             Some("Runtime.exceptionThrown" | "Runtime.consoleAPICalled" | "Log.entryAdded") => {
@@ -190,13 +183,16 @@ impl Browser {
         }
         Ok(message)
     }
+}
 
+/// Looking at the page, and acting on it as a user would.
+impl Browser {
     /// Sets the size of the window in pixels, and whether it is that of a phone.
     pub fn resize(&mut self, width: u32, height: u32, is_phone: bool) {
-        self.call(RESIZE, metrics(width, height, is_phone));
+        self.call(Window::METHOD, Window { width, height, is_phone }.to_params());
     }
 
-    /// The value of an expression in the page.
+    /// Evaluates a JavaScript expression in the page, and awaits it if it is a promise.
     pub fn value(&mut self, expression: &str) -> Value {
         let call = json!({ "expression": expression, "awaitPromise": true, "returnByValue": true });
         let mut answer = self.call("Runtime.evaluate", call);
@@ -246,9 +242,13 @@ impl Browser {
         self.drag(point, 0.0);
     }
 
-    /// Presses a key. `modifiers` is 8 for the shift key, otherwise 0.
+    /// Presses and releases a key, such as `a` or `ArrowLeft`. `modifiers` is the protocol's bit
+    /// mask of the keys that are held down: Alt is 1, Ctrl 2, Meta 4 and Shift 8.
     pub fn press(&mut self, key: &str, modifiers: u8) {
         let mut event = json!({ "type": "keyDown", "key": key, "modifiers": modifiers });
+
+        // The key's name is enough for the page's scripts, but the browser itself needs more in
+        // order to type a character or to move the focus.
         if key.chars().count() == 1 {
             event["text"] = json!(key);
         } else if key == "Tab" {
@@ -262,12 +262,7 @@ impl Browser {
 }
 
 impl Drop for Browser {
-    /// Without its input, the browser exits and removes its temporary files, which a kill would
-    /// leave behind. Its output ends when it has exited.
     fn drop(&mut self) {
-        self.process.child.stdin = None;
-
-        // No message contains the separator, so this waits for the end of the output.
-        self.process.line_with("\0", Duration::from_secs(5));
+        self.devtools.close();
     }
 }

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
 
@@ -15,6 +15,7 @@ const UNREAD_LINES: usize = 1000;
 /// A process that is killed when it is dropped.
 pub struct Process {
     pub child: Child,
+    /// The lines of its standard output that the test has not read yet.
     lines: Receiver<String>,
 }
 
@@ -28,34 +29,34 @@ impl Process {
     pub(crate) fn with_separator(command: &mut Command, separator: u8) -> Process {
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         let mut child = child.unwrap_or_else(|error| panic!("cannot start {command:?}: {error}"));
-
-        let output = BufReader::new(child.stdout.take().expect("it is piped"));
-        let (sender, lines) = sync_channel(UNREAD_LINES);
-        // A pipe has no read timeout, but a channel has.
-        std::thread::spawn(move || {
-            for line in output.split(separator).map_while(Result::ok) {
-                if sender.send(String::from_utf8_lossy(&line).into_owned()).is_err() {
-                    break;
-                }
-            }
-        });
+        let lines = read_in_background(child.stdout.take().expect("it is piped"), separator);
         Process { child, lines }
+    }
+
+    /// The next line of output. `None` if the output ends or the timeout passes first.
+    pub(crate) fn next_line(&self, timeout: Duration) -> Option<String> {
+        self.lines.recv_timeout(timeout).ok()
+    }
+
+    /// The lines of output, until it ends or until `timeout` has passed in total.
+    fn lines_within(&self, timeout: Duration) -> impl Iterator<Item = String> {
+        let began = Instant::now();
+        std::iter::from_fn(move || self.next_line(timeout.checked_sub(began.elapsed())?))
     }
 
     /// The next line of output that contains `text`. `None` if the output ends or the timeout
     /// passes first.
     pub fn line_with(&self, text: &str, timeout: Duration) -> Option<String> {
-        let began = Instant::now();
-        loop {
-            let time_left = timeout.checked_sub(began.elapsed())?;
-            let line = self.lines.recv_timeout(time_left).ok()?;
-            if line.contains(text) {
-                return Some(line);
-            }
-        }
+        self.lines_within(timeout).find(|line| line.contains(text))
     }
 
-    /// The address that a server prints once it listens. `None` if it exits instead, or hangs.
+    /// Discards the output until the process closes it, or until the timeout passes.
+    pub(crate) fn wait_for_end_of_output(&self, timeout: Duration) {
+        for _line in self.lines_within(timeout) {}
+    }
+
+    /// Waits until a server prints a line such as `server 1 listens at 127.0.0.1:22001`, and
+    /// returns that address. `None` if the server exits instead, or hangs.
     pub fn listens_at(&self) -> Option<SocketAddr> {
         let line = self.line_with(" listens at ", START_TIMEOUT)?;
         let last_word = line.rsplit(' ').next()?;
@@ -87,6 +88,19 @@ impl Drop for Process {
         let _ = self.child.kill(); // it may have exited
         let _ = self.child.wait();
     }
+}
+
+/// Passes the lines of `output` to a channel, because a pipe cannot be read with a timeout.
+fn read_in_background(output: ChildStdout, separator: u8) -> Receiver<String> {
+    let (sender, lines) = sync_channel(UNREAD_LINES);
+    std::thread::spawn(move || {
+        for line in BufReader::new(output).split(separator).map_while(Result::ok) {
+            if sender.send(String::from_utf8_lossy(&line).into_owned()).is_err() {
+                break;
+            }
+        }
+    });
+    lines
 }
 
 /// A command that runs the test `name` of this test program. Such a test is the `main` function of

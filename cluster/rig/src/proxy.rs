@@ -1,5 +1,11 @@
-//! A proxy that stands for the link to a server, from another one or from clients. It can delay,
-//! throttle or hold their data.
+//! A TCP proxy with which a test delays, throttles or cuts the network link to a real server.
+//!
+//! The *caller*, a client or another server, connects to the proxy instead of to the *target*. Each
+//! direction of a connection then has two threads, with a queue of the data in flight between them:
+//!
+//! ```text
+//!   caller ─▶ relay: hold while cut, throttle ─▶ queue ─▶ deliver: wait out the delay ─▶ target
+//! ```
 //!
 //! Held bytes arrive later, as if TCP had sent them again, unless the connection is closed first.
 
@@ -19,7 +25,12 @@ const PAUSE_AFTER_BYTES: usize = 100_000;
 const MAX_PIECES_IN_FLIGHT: usize = 256;
 const PIECE_BYTES: usize = 16 * 1024;
 
-/// The *caller* is the side that has made the connection.
+/// How often held data checks whether the link is still cut.
+const CUT_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Ample time for a proxy to release its [`Link`] after its destructor has run.
+const RELEASE_TIME: Duration = Duration::from_millis(10);
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Direction {
     FromCaller,
@@ -35,9 +46,9 @@ struct Piece {
 /// The effect of a link on the data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Conditions {
-    /// No data passes from the server that made the connection.
+    /// No data passes from the caller.
     pub cut_from_caller: bool,
-    /// No data passes to the server that made the connection.
+    /// No data passes to the caller.
     pub cut_to_caller: bool,
     /// Each piece of data is delayed by this much.
     pub delay: Duration,
@@ -47,9 +58,10 @@ pub struct Conditions {
     pub pause: Duration,
 }
 
-/// The pauses between the messages of the server that made the connection.
+/// The pauses between the messages of the caller.
 #[derive(Clone, Copy, Default)]
 struct Silence {
+    /// When the latest message arrived.
     last: Option<Instant>,
     longest: Duration,
 }
@@ -57,11 +69,12 @@ struct Silence {
 /// A running proxy. Callers connect to `address` in place of the target.
 pub struct Proxy {
     pub address: SocketAddr,
-    shared: Arc<Shared>,
+    link: Arc<Link>,
 }
 
-/// The state that the proxy shares with its threads.
-struct Shared {
+/// The imitated link, which all connections and their threads share. The fields are independent of
+/// each other, and no thread locks two of them at a time.
+struct Link {
     conditions: Mutex<Conditions>,
     target: Mutex<Option<SocketAddr>>,
     /// Both sockets of each connection, so that `reset` can close them.
@@ -71,7 +84,7 @@ struct Shared {
     idle_at: Mutex<[Instant; 2]>,
 }
 
-impl Shared {
+impl Link {
     fn conditions(&self) -> Conditions {
         *self.conditions.lock().unwrap()
     }
@@ -91,7 +104,13 @@ impl Shared {
         }
     }
 
-    /// Queues a transmission of this `duration` behind the earlier ones, and returns when it ends.
+    fn wait_while_cut(&self, direction: Direction) {
+        while self.is_cut(direction) {
+            sleep(CUT_POLL_INTERVAL);
+        }
+    }
+
+    /// Queues a transmission of this `duration` behind the earlier ones. Returns its end time.
     fn occupy_link(&self, direction: Direction, duration: Duration) -> Instant {
         let idle_at = &mut self.idle_at.lock().unwrap()[direction as usize];
         *idle_at = Instant::now().max(*idle_at) + duration;
@@ -104,7 +123,7 @@ impl Proxy {
     pub fn start() -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has free ports");
         let address = listener.local_addr().unwrap();
-        let shared = Arc::new(Shared {
+        let link = Arc::new(Link {
             conditions: Mutex::new(Conditions::default()),
             target: Mutex::new(None),
             open: Mutex::new(Vec::new()),
@@ -112,31 +131,31 @@ impl Proxy {
             idle_at: Mutex::new([Instant::now(); 2]),
         });
 
-        let weak = Arc::downgrade(&shared);
+        let weak = Arc::downgrade(&link);
         spawn(move || accept_connections(&listener, &weak));
-        Proxy { address, shared }
+        Proxy { address, link }
     }
 
     /// Later connections go to this address.
     pub fn set_target(&self, target: SocketAddr) {
-        *self.shared.target.lock().unwrap() = Some(target);
+        *self.link.target.lock().unwrap() = Some(target);
     }
 
     /// Changes the conditions, also for the connections that are open.
     pub fn set(&self, conditions: Conditions) {
-        *self.shared.conditions.lock().unwrap() = conditions;
+        *self.link.conditions.lock().unwrap() = conditions;
     }
 
-    /// The longest pause between two messages of the server that made the connection, since the
+    /// The longest pause between two messages of the caller, since the
     /// last call.
     pub fn longest_silence(&self) -> Duration {
-        let Silence { last, longest } = std::mem::take(&mut *self.shared.silence.lock().unwrap());
+        let Silence { last, longest } = std::mem::take(&mut *self.link.silence.lock().unwrap());
         last.map_or(longest, |last| longest.max(last.elapsed()))
     }
 
     /// Closes all connections.
     pub fn reset(&self) {
-        for stream in self.shared.open.lock().unwrap().drain(..) {
+        for stream in self.link.open.lock().unwrap().drain(..) {
             let _ = stream.shutdown(Shutdown::Both); // it may be closed already
         }
     }
@@ -145,39 +164,40 @@ impl Proxy {
 impl Drop for Proxy {
     fn drop(&mut self) {
         self.reset();
-        *self.shared.target.lock().unwrap() = None;
+        *self.link.target.lock().unwrap() = None;
 
-        // Wakes the thread that accepts connections, which then exits.
+        // Only a connection wakes the thread that is blocked in `accept`. It exits if the link is
+        // gone by then, so the connection must be made after this destructor has returned.
         let address = self.address;
         spawn(move || {
-            sleep(Duration::from_millis(10));
+            sleep(RELEASE_TIME);
             let _ = TcpStream::connect(address);
         });
     }
 }
 
 /// Connects each caller to the current target, until the proxy is gone.
-fn accept_connections(listener: &TcpListener, proxy: &Weak<Shared>) {
+fn accept_connections(listener: &TcpListener, proxy: &Weak<Link>) {
     for caller in listener.incoming() {
-        let Some(shared) = proxy.upgrade() else { return };
-        let Some(target) = *shared.target.lock().unwrap() else { continue };
+        let Some(link) = proxy.upgrade() else { return };
+        let Some(target) = *link.target.lock().unwrap() else { continue };
         if let Ok(callee) = TcpStream::connect(target)
             && let Ok(caller) = caller
         {
-            start_relays(&shared, &caller, &callee);
+            start_relays(&link, &caller, &callee);
         }
     }
 }
 
 /// Starts a thread for each direction of a new connection.
-fn start_relays(shared: &Arc<Shared>, caller: &TcpStream, callee: &TcpStream) {
+fn start_relays(link: &Arc<Link>, caller: &TcpStream, callee: &TcpStream) {
     let _ = caller.set_nodelay(true);
     let _ = callee.set_nodelay(true);
-    shared.open.lock().unwrap().extend([duplicate(caller), duplicate(callee)]);
+    link.open.lock().unwrap().extend([duplicate(caller), duplicate(callee)]);
 
     let start = |from, to, direction| {
-        let shared = Arc::clone(shared);
-        spawn(move || relay(&shared, from, to, direction));
+        let link = Arc::clone(link);
+        spawn(move || relay(&link, from, to, direction));
     };
     start(duplicate(caller), duplicate(callee), Direction::FromCaller);
     start(duplicate(callee), duplicate(caller), Direction::ToCaller);
@@ -189,31 +209,32 @@ fn duplicate(stream: &TcpStream) -> TcpStream {
 
 /// Passes the data of one direction on. A second thread delivers it, so that a delay does not also
 /// limit the bandwidth.
-fn relay(shared: &Shared, mut from: TcpStream, to: TcpStream, direction: Direction) {
+fn relay(link: &Link, mut from: TcpStream, to: TcpStream, direction: Direction) {
     let (sender, in_flight) = mpsc::sync_channel(MAX_PIECES_IN_FLIGHT);
     let source = duplicate(&from);
     spawn(move || deliver(&in_flight, &source, to));
 
     let mut buffer = [0; PIECE_BYTES];
-    let mut total = 0;
+    let mut bytes_read = 0;
     while let Ok(length @ 1..) = from.read(&mut buffer) {
-        if direction == Direction::FromCaller {
-            shared.end_silence();
-        } else if (total..total + length).contains(&PAUSE_AFTER_BYTES) {
-            sleep(shared.conditions().pause);
+        let reaches_pause = (bytes_read..bytes_read + length).contains(&PAUSE_AFTER_BYTES);
+        bytes_read += length;
+        match direction {
+            Direction::FromCaller => link.end_silence(),
+            Direction::ToCaller if reaches_pause => sleep(link.conditions().pause),
+            Direction::ToCaller => {}
         }
-        total += length;
+        link.wait_while_cut(direction);
 
-        while shared.is_cut(direction) {
-            sleep(Duration::from_millis(10));
-        }
-
-        let Conditions { delay, per_kib, .. } = shared.conditions();
-        let sent_at = shared.occupy_link(direction, per_kib.mul_f64(length as f64 / 1024.0));
+        // The bandwidth decides when the piece has been sent, and it arrives one delay later.
+        let Conditions { delay, per_kib, .. } = link.conditions();
+        let sent_at = link.occupy_link(direction, per_kib.mul_f64(length as f64 / 1024.0));
         let piece = Piece { arrival: sent_at + delay, bytes: buffer[..length].to_vec() };
         if sender.send(piece).is_err() {
             break;
         }
+
+        // Stop reading while the link's buffer is full, so that the sender feels back-pressure.
         sleep(sent_at.saturating_duration_since(Instant::now() + BUFFER_TIME));
     }
 }

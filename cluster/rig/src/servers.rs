@@ -1,4 +1,8 @@
 //! The server processes of one test, with their addresses, data directories and logs.
+//!
+//! The test supplies the command for each server, and can then kill, suspend or restart it by its
+//! id. A restarted server keeps its address and its data directory, and appends to the same log.
+//! Dropping [`Servers`] kills all processes, and deletes their files unless the test is failing.
 
 use std::cell::{RefCell, RefMut};
 use std::collections::BTreeMap;
@@ -12,6 +16,8 @@ use crate::{Folder, Ports, Process};
 
 /// How often `Servers::start` tries before it gives up.
 pub(crate) const ATTEMPTS: usize = 5;
+
+const MAX_SERVER_ID: usize = 9;
 
 /// Servers with ids from 1 to 9. Server 3 has the data directory `3` and the log `3.log`.
 pub struct Servers {
@@ -28,28 +34,32 @@ impl Servers {
     /// Creates the folder and reserves the addresses, but starts no server.
     pub fn new(name: &str, timeout: Duration) -> Servers {
         let folder = Folder::new(name);
-        let addresses = Ports::reserve(10);
+        let addresses = Ports::reserve(MAX_SERVER_ID + 1);
         Servers { processes: RefCell::default(), folder, addresses, timeout }
     }
 
-    /// Calls `launch` to spawn the first servers, and waits until they listen. A reservation binds
-    /// only other tests, so if some program takes a port first, this starts over with new ports.
+    /// Calls `launch` to spawn the first servers, and waits until they listen. Only other tests
+    /// respect a reserved port, so if another program takes one, this starts over with new ports.
     #[track_caller]
     pub fn start(name: &str, timeout: Duration, mut launch: impl FnMut(&Servers)) -> Servers {
         for _ in 0..ATTEMPTS {
             let servers = Servers::new(name, timeout);
             launch(&servers);
 
-            let ids: Vec<usize> = servers.processes.borrow().keys().copied().collect();
-            let failed = ids.into_iter().find(|id| servers.process(*id).listens_at().is_none());
-            let Some(id) = failed else { return servers };
-            let is_taken = servers.log(id).contains("Address already in use");
-            assert!(is_taken, "server {id} does not start");
+            let Some(id) = servers.find_failed_start() else { return servers };
+            let is_port_taken = servers.log(id).contains("Address already in use");
+            assert!(is_port_taken, "server {id} does not start");
         }
         panic!("a port was taken in each of {ATTEMPTS} attempts to start the servers");
     }
 
-    /// The value of `--cluster` for these servers.
+    /// Waits for each spawned server to listen. Returns the id of the first that does not.
+    fn find_failed_start(&self) -> Option<usize> {
+        let processes = self.processes.borrow();
+        processes.iter().find(|(_, process)| process.listens_at().is_none()).map(|(id, _)| *id)
+    }
+
+    /// The value of `--cluster` for these servers, such as `1=127.0.0.1:22001,2=127.0.0.1:22002`.
     pub fn members(&self, ids: impl IntoIterator<Item = usize>) -> String {
         let members = ids.into_iter().map(|id| format!("{id}={}", self.addresses[id]));
         members.collect::<Vec<String>>().join(",")

@@ -14,18 +14,24 @@ use crate::{Folder, Ports, Process, Servers, succeeds, text, this_test, wait_for
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The environment variable that tells [`as_a_server`] where to listen.
+const ADDRESS_VARIABLE: &str = "RIG_ADDRESS";
+
+/// The environment variable with the shell script that [`as_a_failing_test`] runs as its server.
+const SCRIPT_VARIABLE: &str = "RIG_SCRIPT";
+
 /// The `main` function of a server that listens until its standard input is closed.
 #[test]
 fn as_a_server() {
-    let Ok(address) = std::env::var("RIG_ADDRESS") else { return };
+    let Ok(address) = std::env::var(ADDRESS_VARIABLE) else { return };
     let listener = TcpListener::bind(address).unwrap();
     println!("a server listens at {}", listener.local_addr().unwrap());
     for _line in std::io::stdin().lines() {}
 }
 
-fn spawn(servers: &Servers, id: usize) {
+fn spawn_server(servers: &Servers, id: usize) {
     let address = servers.addresses[id].to_string();
-    servers.spawn(id, this_test("tests::as_a_server").env("RIG_ADDRESS", address));
+    servers.spawn(id, this_test("tests::as_a_server").env(ADDRESS_VARIABLE, address));
 }
 
 /// Occupies the port of server `id`, as another program might. This retries, because a process that
@@ -55,7 +61,7 @@ fn servers_start_over_if_a_port_is_taken_after_its_reservation() {
             taken.push(take_port(servers, 2));
         }
         for id in 1..=2 {
-            spawn(servers, id);
+            spawn_server(servers, id);
         }
     });
 
@@ -68,7 +74,7 @@ fn servers_start_over_only_a_few_times() {
     let mut taken = Vec::new();
     let launch = |servers: &Servers| {
         taken.push(take_port(servers, 1));
-        spawn(servers, 1);
+        spawn_server(servers, 1);
     };
 
     let start = std::panic::AssertUnwindSafe(|| Servers::start("rig", TIMEOUT, launch));
@@ -79,8 +85,8 @@ fn servers_start_over_only_a_few_times() {
 #[test]
 fn signals_arrive_and_nothing_is_left_behind() {
     let servers = Servers::start("rig", TIMEOUT, |servers| {
-        spawn(servers, 1);
-        spawn(servers, 2);
+        spawn_server(servers, 1);
+        spawn_server(servers, 2);
     });
 
     servers.signal(1, "TERM");
@@ -100,7 +106,7 @@ fn signals_arrive_and_nothing_is_left_behind() {
 /// The `main` function of a failing test, whose server writes 30 lines instead of starting.
 #[test]
 fn as_a_failing_test() {
-    let Ok(script) = std::env::var("RIG_SCRIPT") else { return };
+    let Ok(script) = std::env::var(SCRIPT_VARIABLE) else { return };
     Servers::start("rig", TIMEOUT, |servers| {
         servers.spawn(1, Command::new("sh").args(["-c", &script]))
     });
@@ -110,7 +116,7 @@ fn as_a_failing_test() {
 fn a_failing_test_keeps_its_folder_and_shows_the_end_of_the_logs() {
     let temporary = Folder::new("rig");
     let mut test = this_test("tests::as_a_failing_test");
-    test.env("RIG_SCRIPT", "seq 30 >&2").env("TMPDIR", &*temporary);
+    test.env(SCRIPT_VARIABLE, "seq 30 >&2").env("TMPDIR", &*temporary);
     let output = text(&test.output().unwrap());
 
     // The log has the numbers from 1 to 30, so its last 20 lines begin with 11.
