@@ -49,6 +49,12 @@ struct OpenConnection {
     stream: Stream,
 }
 
+impl OpenConnection {
+    fn is_client(&self) -> bool {
+        self.from == CLIENT
+    }
+}
+
 /// An occasion on which clients were disconnected for lack of threads.
 #[derive(Clone, Copy)]
 struct Shedding {
@@ -89,15 +95,15 @@ impl Accepted {
     }
 
     /// Records that connection `id` has sent its hello. Returns `false` if it was closed meanwhile,
-    /// or if `limit` connections of its kind are open. The limit does not apply to a known member.
-    pub(crate) fn admit(&self, id: ConnectionId, from: u32, is_known: bool, limit: usize) -> bool {
+    /// or if there is a `limit` and so many connections of its kind are open.
+    pub(crate) fn admit(&self, id: ConnectionId, from: u32, limit: Option<usize>) -> bool {
         let mut state = self.state.lock();
         let Some(stream) = state.awaiting_hello.remove(&id) else { return false };
 
         // Clients and servers are counted separately, so that clients cannot lock out a new server.
         let is_client = from == CLIENT;
-        let same_kind = state.open.values().filter(|open| (open.from == CLIENT) == is_client);
-        if !is_known && same_kind.count() >= limit {
+        let same_kind = state.open.values().filter(|open| open.is_client() == is_client);
+        if limit.is_some_and(|limit| same_kind.count() >= limit) {
             return false;
         }
         state.open.insert(id, OpenConnection { from, stream });
@@ -108,7 +114,7 @@ impl Accepted {
     /// keeps their places empty for a while, so that peers and operators can still connect.
     pub(crate) fn shed_clients(&self, cause: &io::Error) {
         let mut state = self.state.lock();
-        let clients: Vec<_> = state.open.values().filter(|open| open.from == CLIENT).collect();
+        let clients: Vec<_> = state.open.values().filter(|open| open.is_client()).collect();
         let is_recent = |shedding: Shedding| shedding.time.elapsed() < SHED_INTERVAL;
         if clients.is_empty() || state.last_shedding.is_some_and(is_recent) {
             return;
@@ -159,7 +165,7 @@ impl Accepted {
 
     /// Closes the connections of all servers, and leaves those of clients open.
     pub(crate) fn close_servers(&self) {
-        for server in self.state.lock().open.values().filter(|open| open.from != CLIENT) {
+        for server in self.state.lock().open.values().filter(|open| !open.is_client()) {
             close(&server.stream);
         }
     }
@@ -212,31 +218,48 @@ fn close(stream: &Stream) {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Read as _;
+    use std::io::{Read as _, Write as _};
     use std::net::{TcpListener, TcpStream};
 
     use super::*;
 
+    /// More than the test's five connections.
+    const LIMIT: usize = 9;
+    const SERVER: u32 = 2;
+
+    /// Both ends of a connection.
+    struct Sockets {
+        remote: TcpStream,
+        local: TcpStream,
+    }
+
+    impl Sockets {
+        /// Opens a connection, and registers it as coming `from` a client or a server.
+        fn admit(accepted: &Accepted, listener: &TcpListener, from: u32) -> Sockets {
+            let remote = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            let (local, _) = listener.accept().unwrap();
+            let id = accepted.add(&local.try_clone().unwrap().into(), LIMIT).unwrap();
+            assert!(accepted.admit(id, from, (from == CLIENT).then_some(LIMIT)));
+            Sockets { remote, local }
+        }
+
+        fn can_pass_a_byte(mut self) -> bool {
+            let _ = self.local.write_all(b"x");
+            self.remote.read(&mut [0]).is_ok_and(|bytes| bytes == 1)
+        }
+    }
+
     #[test]
     fn a_lack_of_threads_disconnects_the_newer_clients_and_no_server() {
-        const LIMIT: usize = 9; // more than the test's five connections
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let accepted = Accepted::default();
-        let mut connections = [CLIENT, CLIENT, CLIENT, CLIENT, 2].map(|from| {
-            let theirs = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-            let ours = listener.accept().unwrap().0;
-            let id = accepted.add(&ours.try_clone().unwrap().into(), LIMIT).unwrap();
-            assert!(accepted.admit(id, from, from != CLIENT, LIMIT));
-            (theirs, ours)
-        });
+        let clients = [CLIENT; 4].map(|from| Sockets::admit(&accepted, &listener, from));
+        let server = Sockets::admit(&accepted, &listener, SERVER);
 
         accepted.shed_clients(&io::ErrorKind::WouldBlock.into());
 
         assert_eq!(accepted.client_limit(LIMIT), 2);
-        let is_open = connections.each_mut().map(|(theirs, ours)| {
-            let _ = io::Write::write_all(ours, b"x");
-            theirs.read(&mut [0]).is_ok_and(|bytes| bytes == 1)
-        });
-        assert_eq!(is_open, [true, true, false, false, true]);
+        assert_eq!(clients.map(Sockets::can_pass_a_byte), [true, true, false, false]);
+        assert!(server.can_pass_a_byte());
     }
 }

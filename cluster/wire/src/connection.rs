@@ -4,15 +4,15 @@
 //! [`Outbox`] holds, and [`run_reader`] puts chunks together into messages. The reader never
 //! writes: it leaves its acknowledgements in the outbox. Closing the outbox ends both loops.
 
-use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::net::Shutdown;
 use std::time::Duration;
 
 use labrt::net;
 
-use crate::frame::{self, Frame, FrameError, FrameReader, Kind};
+use crate::frame::{self, Frame, FrameError, FrameReader, Kind, NO_CALL};
 use crate::outbox::{Message, Next, Outbox};
+use crate::reassembly::IncompleteMessages;
 use crate::stream::Stream;
 
 /// A side that has had nothing to send for this long sends a ping.
@@ -24,9 +24,6 @@ pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The interval at which a read returns to check the time.
 const READ_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// The maximum number of partly received messages on one connection.
-const MAX_INCOMPLETE: usize = 256;
 
 /// The writer frees a buffer that has grown beyond this many bytes.
 const MAX_KEPT_BUFFER: usize = 16 * frame::CHUNK_BYTES;
@@ -98,8 +95,7 @@ pub(crate) fn read_frame_with_pings(
     reader: &mut FrameReader<Stream>,
 ) -> Result<Frame, FrameError> {
     let began = labrt::now();
-    let mut ping = Vec::new();
-    frame::write(&mut ping, Kind::Ping, 0, &[]);
+    let ping = frame::encode(Kind::Ping, NO_CALL, &[]);
 
     reader.set_timeout(READ_TIMEOUT);
     loop {
@@ -128,7 +124,7 @@ pub(crate) fn run_writer(
                 on_sent(&ids);
             }
             Next::Idle => {
-                frame::write(&mut buffer, Kind::Ping, 0, &[]);
+                frame::write(&mut buffer, Kind::Ping, NO_CALL, &[]);
                 stream.write_all(&buffer)?;
             }
             Next::Closed => return Err(CloseReason::Closed),
@@ -153,8 +149,7 @@ pub(crate) fn run_reader(
     on_chunk: impl Fn(u64),
     mut on_message: impl FnMut(Message) -> Result<(), CloseReason>,
 ) -> Result<(), CloseReason> {
-    let mut incomplete =
-        IncompleteMessages { messages: BTreeMap::new(), bytes: 0, limit: message_limit };
+    let mut incomplete = IncompleteMessages::new(message_limit);
     loop {
         let frame = reader.next()?;
         match frame.kind {
@@ -181,43 +176,4 @@ pub(crate) fn run_reader(
 pub(crate) fn close(stream: &net::Stream, outbox: &Outbox) {
     outbox.close();
     let _ = stream.shutdown(Shutdown::Both); // It may be closed already.
-}
-
-/// Messages whose last chunk has not arrived yet.
-struct IncompleteMessages {
-    /// The bytes received so far, by call id.
-    messages: BTreeMap<u64, Vec<u8>>,
-    /// Their total size, which must not exceed `limit`.
-    bytes: usize,
-    limit: usize,
-}
-
-impl IncompleteMessages {
-    /// Adds a frame, and returns the message if this completes it. Chunks are acknowledged, but a
-    /// message that has only one frame is not.
-    fn add(&mut self, frame: Frame, outbox: &Outbox) -> Result<Option<Message>, CloseReason> {
-        let Frame { kind, more, call, body } = frame;
-        let earlier_chunks = self.messages.remove(&call);
-        if !more && earlier_chunks.is_none() {
-            return Ok(Some(Message { kind, call, body }));
-        }
-
-        outbox.queue_acknowledgement(body.len());
-        self.bytes += body.len();
-        if self.bytes > self.limit {
-            return Err(CloseReason::LimitExceeded("bytes of incomplete messages"));
-        }
-
-        let mut message = earlier_chunks.unwrap_or_default();
-        message.extend_from_slice(&body);
-        if more {
-            if self.messages.len() >= MAX_INCOMPLETE {
-                return Err(CloseReason::LimitExceeded("incomplete messages"));
-            }
-            self.messages.insert(call, message);
-            return Ok(None);
-        }
-        self.bytes -= message.len();
-        Ok(Some(Message { kind, call, body: message }))
-    }
 }

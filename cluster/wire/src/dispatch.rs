@@ -3,6 +3,9 @@
 //! A request goes to the endpoint's server, or is [forwarded](crate::forward) to the leader. It is
 //! answered with `NoReply` instead if the connection has too many requests in progress, if no
 //! server is installed, or if it comes from a peer whose [introduction] was refused.
+//!
+//! An introduction is the request with which a server presents facts about itself, such as its
+//! cluster's id. It normally comes first, and is repeated whenever those facts change.
 
 use std::sync::Arc;
 
@@ -18,7 +21,7 @@ use crate::frame::Kind;
 use crate::hello::{CLIENT, Greeting};
 use crate::introduction;
 use crate::outbox::{Message, Outbox};
-use crate::remote_caller::{Load, RemoteCaller};
+use crate::remote_caller::{Origin, RemoteCaller};
 use crate::request::{self, Decoded};
 use crate::shared::Shared;
 
@@ -38,10 +41,8 @@ pub(crate) struct Dispatcher<'a> {
     connection: ConnectionId,
     /// Who is calling, according to the connection's first frame.
     greeting: Greeting,
-    /// The queue for the replies.
-    outbox: &'a Arc<Outbox>,
-    /// The requests that are being handled.
-    load: Arc<Load>,
+    /// Takes the answers, and counts the requests in progress.
+    origin: Origin,
     admission: Admission,
     /// Used only for a client, because calls of servers are never forwarded.
     route: Route,
@@ -52,19 +53,13 @@ impl<'a> Dispatcher<'a> {
         shared: &'a Shared,
         connection: ConnectionId,
         greeting: Greeting,
-        outbox: &'a Arc<Outbox>,
+        outbox: &Arc<Outbox>,
     ) -> Dispatcher<'a> {
         let admission =
             if greeting.from == CLIENT { Admission::Accepted } else { Admission::Undecided };
-        Dispatcher {
-            shared,
-            connection,
-            greeting,
-            outbox,
-            load: Arc::default(),
-            admission,
-            route: Route::default(),
-        }
+        let direction = Direction { from: greeting.from, to: shared.options.me };
+        let origin = Origin::new(direction, greeting.flags, Arc::clone(outbox));
+        Dispatcher { shared, connection, greeting, origin, admission, route: Route::default() }
     }
 
     /// Handles one complete message. An error closes the connection.
@@ -88,12 +83,11 @@ impl<'a> Dispatcher<'a> {
 
     /// Passes an ordinary request on, or rejects it.
     fn dispatch(&mut self, call: u64, body: Vec<u8>) -> Result<(), CloseReason> {
-        self.direction().emit(call, || rpc::What::Delivered);
+        self.origin.direction.emit(call, || rpc::What::Delivered);
 
-        // Even a rejected request counts towards the load, until its `caller` is gone.
-        let limits = &self.shared.options.limits;
-        let has_room = self.load.add(body.len(), limits.handled_calls, limits.handled_bytes);
-        let caller = self.new_caller(call, body.len());
+        // Check the limits first, because creating the `caller` adds this request to the load.
+        let has_room = self.origin.is_below(&self.shared.options.limits);
+        let caller = RemoteCaller::new(self.origin.clone(), call, body.len());
         let request = request::decode(body).ok_or(CloseReason::Unexpected(Kind::Request))?;
 
         let may_serve = self.may_serve();
@@ -112,33 +106,16 @@ impl<'a> Dispatcher<'a> {
     fn serve_or_forward(&mut self, server: &Server, request: Decoded, caller: Box<RemoteCaller>) {
         let Decoded { service, method, args } = request;
         if !self.is_from_client() {
-            // If two of Raft's pipelined requests swapped places, it would resend all of them.
+            // `serve_promptly` is for requests whose order matters. If two of Raft's pipelined
+            // requests swapped places, it would resend all of them.
             server.serve_promptly(&service, &method, args, caller);
             return;
         }
 
-        match self.route.choose_link(self.shared, &service, &method, caller.bytes) {
+        match self.route.choose_link(self.shared, &service, &method, caller.request_bytes) {
             Some(leader) => leader.call(service.into(), method.into(), args, caller.relay()),
             None => server.serve(&service, &method, args, caller),
         }
-    }
-
-    /// Creates the handle through which a request of this size is answered.
-    fn new_caller(&self, call: u64, bytes: usize) -> Box<RemoteCaller> {
-        Box::new(RemoteCaller {
-            direction: self.direction(),
-            flags: self.greeting.flags,
-            call,
-            bytes,
-            outbox: Arc::clone(self.outbox),
-            load: Arc::clone(&self.load),
-            reply_kind: Kind::Reply,
-            answer: None,
-        })
-    }
-
-    fn direction(&self) -> Direction {
-        Direction { from: self.greeting.from, to: self.shared.options.me }
     }
 
     fn is_from_client(&self) -> bool {
@@ -167,7 +144,8 @@ impl Dispatcher<'_> {
     /// Accepts a server whose first request is an ordinary one, as that of an older build is.
     fn accept_without_introduction(&mut self) {
         if let Some(introduction) = &self.shared.introduction {
-            introduction.is_missing(); // This is a notification, despite its name.
+            // This hook tells the application that it has such a peer.
+            introduction.is_missing();
         }
         self.set_admission(Admission::Accepted);
     }
@@ -192,28 +170,38 @@ impl Dispatcher<'_> {
 
         let is_connected = self.shared.incoming.has_other(self.connection, from);
         let verdict = introduction.judge(from, &facts, is_connected);
-        let outcome = self.shared.enforce(&**introduction, verdict);
+        let outcome = self.shared.act_on_verdict(&**introduction, verdict);
 
         let refusal = outcome.as_ref().err().map(String::as_str);
         let body = introduction.facts(from, refusal);
-        self.outbox.push(Message { kind: Kind::Reply, call: introduction::CALL, body });
+        self.origin.outbox.push(Message { kind: Kind::Reply, call: introduction::CALL, body });
 
-        let link = self.shared.link(from);
         match outcome {
             Ok(advertised) => {
-                if let Some(link) = link {
-                    link.set_advertised(advertised);
-                }
+                self.remember_address(advertised);
                 Admission::Accepted
             }
             Err(reason) => {
-                if let Some(link) = link
-                    && link.record_refusal(&reason)
-                {
-                    warn!(target: "wire", "server {from} is refused: {reason}");
-                }
+                self.log_refusal(&reason);
                 Admission::Refused
             }
+        }
+    }
+
+    /// Tells our own link to the other server which address that server advertises.
+    fn remember_address(&self, advertised: Option<String>) {
+        if let Some(link) = self.shared.link(self.greeting.from) {
+            link.set_advertised(advertised);
+        }
+    }
+
+    /// Logs why a member is refused. It will keep trying, so a repeated reason is not logged again.
+    fn log_refusal(&self, reason: &str) {
+        let from = self.greeting.from;
+        let Some(link) = self.shared.link(from) else { return };
+        let is_new = link.record_refusal(reason);
+        if is_new {
+            warn!(target: "wire", "server {from} is refused: {reason}");
         }
     }
 }

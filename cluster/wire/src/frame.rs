@@ -1,4 +1,4 @@
-//! The frames of a connection.
+//! Divides the byte stream of a connection into *frames*, each with a length and a checksum.
 //!
 //! ```text
 //!   0        4      5         13       17
@@ -11,6 +11,8 @@
 use std::io::{self, ErrorKind, Read};
 use std::time::Duration;
 
+use crate::stream::is_transient;
+
 /// Bytes before the body.
 pub(crate) const HEADER_BYTES: usize = 17;
 
@@ -21,6 +23,11 @@ const CHECKSUM_OFFSET: usize = 13;
 
 /// The longest body of a frame: 64 KiB.
 pub(crate) const CHUNK_BYTES: usize = labrpc::Request::CHUNK_BYTES;
+
+const MAX_FRAME_BYTES: usize = HEADER_BYTES + CHUNK_BYTES;
+
+/// The call id of a frame that concerns the connection as a whole, such as a ping.
+pub(crate) const NO_CALL: u64 = 0;
 
 /// Flag in the kind of a frame: the message continues in a later frame.
 const MORE: u8 = 0x80;
@@ -100,6 +107,13 @@ fn checksum(header: &[u8], body: &[u8]) -> [u8; 4] {
     hasher.finalize().to_le_bytes()
 }
 
+/// The bytes of a message that consists of one frame.
+pub(crate) fn encode(kind: Kind, call: u64, body: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    write(&mut bytes, kind, call, body);
+    bytes
+}
+
 /// Appends the only or last frame of a message to `buffer`.
 pub(crate) fn write(buffer: &mut Vec<u8>, kind: Kind, call: u64, body: &[u8]) {
     write_chunk(buffer, kind, false, call, body);
@@ -116,7 +130,50 @@ pub(crate) fn write_chunk(buffer: &mut Vec<u8>, kind: Kind, more: bool, call: u6
     buffer.extend_from_slice(body);
 }
 
-/// Reads frames from a connection that has a short read timeout.
+/// Decodes the frame with which `received` begins. Returns `None` if it is still incomplete.
+fn decode(received: &[u8]) -> Result<Option<Frame>, FrameError> {
+    let Some((header, rest)) = received.split_first_chunk() else { return Ok(None) };
+
+    // Check the header before waiting for the body, because a damaged length could be huge.
+    let Header { body_length, kind, more, call } = Header::decode(header)?;
+    let Some(body) = rest.get(..body_length) else { return Ok(None) };
+
+    let (fields, stored_checksum) = header.split_at(CHECKSUM_OFFSET);
+    if stored_checksum != checksum(fields, body) {
+        return Err(FrameError::Checksum);
+    }
+    Ok(Some(Frame { kind, more, call, body: body.to_vec() }))
+}
+
+/// The fields of a header that is plausible, although its checksum has not been verified yet.
+struct Header {
+    body_length: usize,
+    kind: Kind,
+    more: bool,
+    call: u64,
+}
+
+impl Header {
+    fn decode(bytes: &[u8; HEADER_BYTES]) -> Result<Header, FrameError> {
+        let length = u32::from_le_bytes(bytes[..KIND_OFFSET].try_into().expect("four bytes"));
+        if length as usize > CHUNK_BYTES {
+            return Err(FrameError::TooLong(length));
+        }
+
+        let kind_byte = bytes[KIND_OFFSET];
+        let kind = Kind::from_byte(kind_byte & !MORE).ok_or(FrameError::UnknownKind(kind_byte))?;
+        let more = kind_byte & MORE != 0;
+        if more && !kind.may_continue() {
+            return Err(FrameError::UnknownKind(kind_byte));
+        }
+
+        let call = bytes[CALL_OFFSET..CHECKSUM_OFFSET].try_into().expect("eight bytes");
+        Ok(Header { body_length: length as usize, kind, more, call: u64::from_le_bytes(call) })
+    }
+}
+
+/// Reads frames from a connection. The socket needs a short read timeout, because the reader can
+/// check its own `timeout` only between two reads.
 pub(crate) struct FrameReader<R> {
     from: R,
     buffer: Vec<u8>,
@@ -130,13 +187,7 @@ pub(crate) struct FrameReader<R> {
 impl<R: Read> FrameReader<R> {
     pub(crate) fn new(from: R, timeout: Duration) -> FrameReader<R> {
         // The buffer has room for the longest frame and the beginning of the next one.
-        FrameReader {
-            from,
-            buffer: vec![0; 2 * (HEADER_BYTES + CHUNK_BYTES)],
-            start: 0,
-            end: 0,
-            timeout,
-        }
+        FrameReader { from, buffer: vec![0; 2 * MAX_FRAME_BYTES], start: 0, end: 0, timeout }
     }
 
     pub(crate) fn set_timeout(&mut self, timeout: Duration) {
@@ -154,6 +205,7 @@ impl<R: Read> FrameReader<R> {
         &mut self,
         find: impl Fn(&mut FrameReader<R>) -> Result<Option<T>, FrameError>,
     ) -> Result<T, FrameError> {
+        // The clock is read only if the bytes that have already arrived are not enough.
         let mut began = None;
         loop {
             if let Some(found) = find(self)? {
@@ -168,32 +220,8 @@ impl<R: Read> FrameReader<R> {
 
     /// Returns a frame that has arrived completely.
     fn take_frame(&mut self) -> Result<Option<Frame>, FrameError> {
-        let received = &self.buffer[self.start..self.end];
-        let Some((header, rest)) = received.split_first_chunk::<HEADER_BYTES>() else {
-            return Ok(None);
-        };
-        let length = u32::from_le_bytes([header[0], header[1], header[2], header[3]]);
-        // Checked before waiting for more bytes, because the length may be damaged.
-        if length as usize > CHUNK_BYTES {
-            return Err(FrameError::TooLong(length));
-        }
-
-        let kind_byte = header[KIND_OFFSET];
-        let kind = Kind::from_byte(kind_byte & !MORE).ok_or(FrameError::UnknownKind(kind_byte))?;
-        let more = kind_byte & MORE != 0;
-        if more && !kind.may_continue() {
-            return Err(FrameError::UnknownKind(kind_byte));
-        }
-
-        let Some(body) = rest.get(..length as usize) else { return Ok(None) };
-        if header[CHECKSUM_OFFSET..] != checksum(&header[..CHECKSUM_OFFSET], body) {
-            return Err(FrameError::Checksum);
-        }
-
-        let mut call = [0; 8];
-        call.copy_from_slice(&header[CALL_OFFSET..CHECKSUM_OFFSET]);
-        let frame = Frame { kind, more, call: u64::from_le_bytes(call), body: body.to_vec() };
-        self.start += HEADER_BYTES + length as usize;
+        let Some(frame) = decode(&self.buffer[self.start..self.end])? else { return Ok(None) };
+        self.start += HEADER_BYTES + frame.body.len();
         Ok(Some(frame))
     }
 
@@ -217,7 +245,7 @@ impl<R: Read> FrameReader<R> {
 
     /// Reads once, after making room for a whole frame. A read that times out is no error.
     fn fill(&mut self) -> Result<(), FrameError> {
-        if self.buffer.len() - self.end < HEADER_BYTES + CHUNK_BYTES {
+        if self.buffer.len() - self.end < MAX_FRAME_BYTES {
             self.buffer.copy_within(self.start..self.end, 0);
             self.end -= self.start;
             self.start = 0;
@@ -226,10 +254,8 @@ impl<R: Read> FrameReader<R> {
         match self.from.read(&mut self.buffer[self.end..]) {
             Ok(0) => return Err(io::Error::from(ErrorKind::UnexpectedEof).into()),
             Ok(bytes) => self.end += bytes,
-            Err(error) => match error.kind() {
-                ErrorKind::Interrupted | ErrorKind::WouldBlock | ErrorKind::TimedOut => {}
-                _ => return Err(error.into()),
-            },
+            Err(error) if is_transient(&error) => {}
+            Err(error) => return Err(error.into()),
         }
         Ok(())
     }
@@ -273,35 +299,47 @@ mod tests {
         }
     }
 
-    /// A million corrupt frames: random bytes, a valid prefix followed by random bytes, and valid
-    /// frames with flipped bits. None may be accepted as a different frame.
-    #[test]
-    fn random_bytes_are_no_frames() {
-        let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
-        let mut valid = Vec::new();
-        write(&mut valid, Kind::Request, 12, &[9; 40]);
-        let mut reader = reader(&[]);
-        for round in 0..1_000_000 {
-            let length = rng.random_range(HEADER_BYTES..80);
-            let mut bytes = vec![0_u8; length];
-            rng.fill_bytes(&mut bytes);
-            if round % 3 == 0 {
-                let keep = rng.random_range(0..length.min(valid.len()));
-                bytes[..keep].copy_from_slice(&valid[..keep]);
-            } else if round % 3 == 1 {
-                bytes.clone_from(&valid);
+    #[derive(Clone, Copy)]
+    enum Corruption {
+        RandomTail,
+        FlippedBits,
+        AllRandom,
+    }
+
+    fn corrupt(valid: &[u8], corruption: Corruption, rng: &mut Xoshiro256PlusPlus) -> Vec<u8> {
+        let mut noise = vec![0_u8; rng.random_range(HEADER_BYTES..80)];
+        rng.fill_bytes(&mut noise);
+
+        match corruption {
+            Corruption::RandomTail => {
+                let kept = rng.random_range(0..noise.len().min(valid.len()));
+                [&valid[..kept], &noise[kept..]].concat()
+            }
+            Corruption::FlippedBits => {
+                let mut bytes = valid.to_vec();
                 for _ in 0..rng.random_range(1..6) {
                     bytes[rng.random_range(0..valid.len())] ^= 1 << rng.random_range(0..8);
                 }
+                bytes
             }
+            Corruption::AllRandom => noise,
+        }
+    }
 
-            let length = bytes.len();
-            reader.buffer[..length].copy_from_slice(&bytes);
-            reader.start = 0;
-            reader.end = length;
-            if let Ok(Some(frame)) = reader.take_frame() {
+    /// None of a million corrupt frames may be accepted as a different frame.
+    #[test]
+    fn random_bytes_are_no_frames() {
+        const CALL: u64 = 12;
+        const BODY: &[u8] = &[9; 40];
+        let valid = encode(Kind::Request, CALL, BODY);
+        let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
+
+        let corruptions = [Corruption::RandomTail, Corruption::FlippedBits, Corruption::AllRandom];
+        for corruption in corruptions.into_iter().cycle().take(1_000_000) {
+            let bytes = corrupt(&valid, corruption, &mut rng);
+            if let Ok(Some(frame)) = decode(&bytes) {
                 // The corruption happened to leave the valid frame unchanged.
-                assert_eq!((frame.call, frame.body), (12, vec![9; 40]), "{bytes:?}");
+                assert_eq!((frame.call, frame.body.as_slice()), (CALL, BODY), "{bytes:?}");
             }
         }
     }

@@ -2,6 +2,11 @@
 //!
 //! The side that connects sends a hello. The other side accepts it, or rejects it with the reason
 //! and closes the connection. With TLS, the certificate must confirm the sender's id.
+//!
+//! ```text
+//!   ──▶ "LWR1", then a Hello frame:  version u16 │ from u32 │ to u32 │ name of the cluster
+//!   ◀── an empty Welcome frame, or a Refused frame with the reason as text
+//! ```
 
 use crate::tls::server_name;
 
@@ -17,7 +22,8 @@ pub const CLIENT: u32 = 0;
 // The flags of a hello. They travel in its frame's call id, which older builds leave at 0 and
 // ignore, so adding a flag needs no new version.
 
-/// The sender reads replies with full fingerprints (see [`labrpc::Caller::may_be_early_build`]).
+/// The sender understands the current form of *fingerprint*, the hash of a type that precedes each
+/// encoded reply (see [`labrpc::Caller::may_be_early_build`]).
 pub(crate) const READS_FULL_FINGERPRINTS: u64 = 1;
 
 /// The sender reads the frames that carry a [`labrpc::Refusal`].
@@ -36,33 +42,6 @@ pub(crate) struct Hello {
     pub(crate) from: u32,
     pub(crate) to: u32,
     pub(crate) cluster: String,
-}
-
-/// Why a hello is rejected. The other side receives the text, and
-/// [`PeerStats::is_another_server`](crate::PeerStats::is_another_server) relies on its wording.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(crate) enum Refusal {
-    #[error("the first frame is not a hello")]
-    NoHello,
-    #[error("protocol version {0}, but this server speaks {VERSION}")]
-    Version(u16),
-    #[error("cluster {theirs:?}, but this server belongs to {ours:?}")]
-    Cluster { theirs: String, ours: String },
-    #[error("a call for server {wanted}, but this is server {me}")]
-    Receiver { wanted: u32, me: u32 },
-    #[error("server {0} is not another member of this cluster")]
-    Sender(u32),
-    #[error("the certificate does not have the name {}", server_name(*.0))]
-    Certificate(u32),
-}
-
-/// What the receiver keeps of a hello that it has accepted.
-#[derive(Clone, Copy)]
-pub(crate) struct Greeting {
-    /// The other server's id, or [`CLIENT`].
-    pub(crate) from: u32,
-    /// The call id of the hello frame, which holds flags such as [`READS_REFUSALS`].
-    pub(crate) flags: u64,
 }
 
 impl Hello {
@@ -91,4 +70,31 @@ impl Hello {
         let cluster = String::from_utf8_lossy(cluster).into_owned();
         Ok(Hello { version, from: u32::from_le_bytes(*from), to: u32::from_le_bytes(*to), cluster })
     }
+}
+
+/// Why a hello is rejected. The other side receives the text, and
+/// [`PeerStats::is_another_server`](crate::PeerStats::is_another_server) relies on its wording.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error("the first frame is not a hello")]
+    NoHello,
+    #[error("protocol version {0}, but this server speaks {VERSION}")]
+    Version(u16),
+    #[error("cluster {theirs:?}, but this server belongs to {ours:?}")]
+    Cluster { theirs: String, ours: String },
+    #[error("a call for server {wanted}, but this is server {me}")]
+    Receiver { wanted: u32, me: u32 },
+    #[error("server {0} is not another member of this cluster")]
+    Sender(u32),
+    #[error("the certificate does not have the name {}", server_name(*.0))]
+    Certificate(u32),
+}
+
+/// What the receiver keeps of a hello that it has accepted.
+#[derive(Clone, Copy)]
+pub(crate) struct Greeting {
+    /// The other server's id, or [`CLIENT`].
+    pub(crate) from: u32,
+    /// The call id of the hello frame, which holds flags such as [`READS_REFUSALS`].
+    pub(crate) flags: u64,
 }

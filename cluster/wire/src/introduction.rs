@@ -48,7 +48,8 @@ pub trait Introduction: Send + Sync {
         false
     }
 
-    /// Called when a peer turns out to run an older build, which has no handshake.
+    /// Notifies the implementation that a peer's introduction is missing, because it runs an older
+    /// build. That peer is accepted without being judged.
     fn is_missing(&self) {}
 
     /// Called every second, on a thread that may wait for the disk. Returns whether the facts have

@@ -12,21 +12,47 @@ use labrt::events::rpc;
 use crate::call_events::Direction;
 use crate::frame::Kind;
 use crate::hello::{READS_FULL_FINGERPRINTS, READS_REFUSALS};
+use crate::options::Limits;
 use crate::outbox::{Message, Outbox};
+
+/// The incoming connection from which requests come, and to which their answers go.
+#[derive(Clone)]
+pub(crate) struct Origin {
+    pub(crate) direction: Direction,
+    /// The flags from the connection's hello, which say what the other side's build understands.
+    flags: u64,
+    /// The queue for the answers.
+    pub(crate) outbox: Arc<Outbox>,
+    load: Arc<Load>,
+}
+
+impl Origin {
+    pub(crate) fn new(direction: Direction, flags: u64, outbox: Arc<Outbox>) -> Origin {
+        Origin { direction, flags, outbox, load: Arc::default() }
+    }
+
+    /// Whether the connection may have one more request in progress, whatever its size.
+    pub(crate) fn is_below(&self, limits: &Limits) -> bool {
+        self.load.calls.load(Ordering::Relaxed) < limits.handled_calls
+            && self.load.bytes.load(Ordering::Relaxed) < limits.handled_bytes
+    }
+
+    fn has_flag(&self, flag: u64) -> bool {
+        self.flags & flag != 0
+    }
+}
 
 /// The calls of one connection that are being handled.
 #[derive(Default)]
-pub(crate) struct Load {
+struct Load {
     calls: AtomicUsize,
     bytes: AtomicUsize,
 }
 
 impl Load {
-    /// Counts one more call in any case, and returns whether there was room for it.
-    pub(crate) fn add(&self, bytes: usize, max_calls: usize, max_bytes: usize) -> bool {
-        let calls = self.calls.fetch_add(1, Ordering::Relaxed);
-        let bytes_before = self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        calls < max_calls && bytes_before < max_bytes
+    fn add(&self, bytes: usize) {
+        self.calls.fetch_add(1, Ordering::Relaxed);
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
     fn remove(&self, bytes: usize) {
@@ -38,26 +64,34 @@ impl Load {
 /// The caller of a request that arrived over the network. Dropping it sends the answer, so
 /// every call completes, even if its handler never answers.
 pub(crate) struct RemoteCaller {
-    pub(crate) direction: Direction,
-    /// The flags from the connection's hello.
-    pub(crate) flags: u64,
-    pub(crate) call: u64,
-    /// The size of the request.
-    pub(crate) bytes: usize,
-    pub(crate) outbox: Arc<Outbox>,
-    pub(crate) load: Arc<Load>,
+    origin: Origin,
+    call: u64,
+    pub(crate) request_bytes: usize,
     /// The kind of frame for a reply, which tells whether it is a refusal.
-    pub(crate) reply_kind: Kind,
+    reply_kind: Kind,
     /// The message to send when this is dropped. Without one, the caller gets `NoReply`.
-    pub(crate) answer: Option<Message>,
+    answer: Option<Message>,
 }
 
 impl RemoteCaller {
+    /// Adds a request to the load of its connection, until the result is dropped.
+    pub(crate) fn new(origin: Origin, call: u64, request_bytes: usize) -> Box<RemoteCaller> {
+        origin.load.add(request_bytes);
+        Box::new(RemoteCaller {
+            origin,
+            call,
+            request_bytes,
+            reply_kind: Kind::Reply,
+            answer: None,
+        })
+    }
+
     fn set_answer(&mut self, kind: Kind, body: Vec<u8>) {
         self.answer = Some(Message { kind, call: self.call, body });
     }
 
-    /// Passes another server's answer on as it arrived, so that the client understands its errors.
+    /// Turns this into the callback for a call that is forwarded to the leader. The text of the
+    /// leader's error is passed on unchanged, as if the client had called the leader itself.
     pub(crate) fn relay(mut self: Box<RemoteCaller>) -> Answer {
         Answer::from_fn_with_refusal(move |outcome, refusal| match outcome {
             Err(CallError::Remote(text)) => self.set_answer(Kind::Failed, text.into_bytes()),
@@ -73,17 +107,19 @@ impl RemoteCaller {
 
 impl Caller for RemoteCaller {
     fn is_awaited(&self) -> bool {
-        !self.outbox.is_closed()
+        !self.origin.outbox.is_closed()
     }
 
     fn may_be_early_build(&self) -> bool {
-        self.flags & READS_FULL_FINGERPRINTS == 0
+        !self.origin.has_flag(READS_FULL_FINGERPRINTS)
     }
 
     fn set_refusal(&mut self, refusal: labrpc::Refusal) {
+        // An older build would close the connection at a kind that it does not know.
+        if !self.origin.has_flag(READS_REFUSALS) {
+            return;
+        }
         self.reply_kind = match refusal {
-            // An older build would close the connection at a kind that it does not know.
-            _ if self.flags & READS_REFUSALS == 0 => Kind::Reply,
             labrpc::Refusal::Busy => Kind::Busy,
             _ => Kind::NotLeader,
         };
@@ -100,11 +136,11 @@ impl Caller for RemoteCaller {
 
 impl Drop for RemoteCaller {
     fn drop(&mut self) {
-        self.direction.emit(self.call, || rpc::What::Handled);
-        self.load.remove(self.bytes);
+        self.origin.direction.emit(self.call, || rpc::What::Handled);
+        self.origin.load.remove(self.request_bytes);
 
         let no_reply = Message { kind: Kind::NoReply, call: self.call, body: Vec::new() };
         // If the queue is full, the reply is dropped and the caller times out.
-        let _ = self.outbox.push(self.answer.take().unwrap_or(no_reply));
+        let _ = self.origin.outbox.push(self.answer.take().unwrap_or(no_reply));
     }
 }

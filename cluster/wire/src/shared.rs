@@ -1,5 +1,11 @@
 //! The state that the threads of one endpoint share.
 //!
+//! An endpoint is one process of a cluster. It has an outgoing [`Link`] to each other member, a
+//! register of incoming connections, and a [`Server`] that handles their requests. This module has
+//! the operations that concern several of these: changing the members, stopping, and acting on the
+//! handshake between two servers, which is called the [`Introduction`].
+//!
+//! # Locking
 //! `membership_change` is taken before any other lock. The other mutexes are held only briefly:
 //! callers clone what they need, and release the lock before they run a handler or stop a link.
 
@@ -34,6 +40,16 @@ pub(crate) enum Role {
     Introduced(Arc<dyn Introduction>),
 }
 
+/// The `host:port` at which a server says that it can be reached, if it names one.
+type AdvertisedAddress = Option<String>;
+
+/// The links that existed before a change of the members.
+struct PreviousLinks<'a> {
+    removed: Vec<Arc<LinkHandle>>,
+    /// Each with its member's address, which may have changed.
+    kept: Vec<(Arc<LinkHandle>, &'a str)>,
+}
+
 /// Everything behind an [`Endpoint`](crate::Endpoint).
 pub(crate) struct Shared {
     pub(crate) options: Arc<Options>,
@@ -42,8 +58,8 @@ pub(crate) struct Shared {
 
     /// The outgoing links, by the id of the other server.
     pub(crate) links: Mutex<BTreeMap<u32, Arc<LinkHandle>>>,
-    /// Whether the members can change. Unknown servers may then connect.
-    pub(crate) members_can_change: AtomicBool,
+    /// Whether [`set_members`](Shared::set_members) has ever been called.
+    members_can_change: AtomicBool,
     /// Held during a change of the members.
     membership_change: Mutex<()>,
 
@@ -52,6 +68,7 @@ pub(crate) struct Shared {
     /// The server that handles requests. `None` before [`Endpoint::serve`](crate::Endpoint::serve);
     /// requests then fail with `NoReply`.
     pub(crate) server: Mutex<Option<Arc<Server>>>,
+    /// Which calls of clients are passed on to the leader, if any.
     pub(crate) forwarding: Mutex<Option<Arc<Forwarding>>>,
 
     /// See [`Endpoint::for_operator`](crate::Endpoint::for_operator).
@@ -61,8 +78,8 @@ pub(crate) struct Shared {
     /// Why this server must leave the cluster, if it must.
     pub(crate) unfit: Mutex<Option<String>>,
     started: Instant,
-    /// Keeps [`has_tried_all_peers`](Shared::has_tried_all_peers) true when members are added.
-    tried_all_peers: AtomicBool,
+    /// Set once the initial peers have been tried, so that later ones do not pause this server.
+    is_startup_over: AtomicBool,
 }
 
 impl Shared {
@@ -95,7 +112,7 @@ impl Shared {
                 introduction,
                 unfit: Mutex::default(),
                 started: labrt::now(),
-                tried_all_peers: AtomicBool::new(false),
+                is_startup_over: AtomicBool::new(false),
             }
         })
     }
@@ -116,7 +133,16 @@ impl Shared {
         self.links.lock().get(&to).cloned()
     }
 
-    /// Starts links to new members, retires those to former ones, and updates the addresses.
+    /// Whether server `id` could be another member. If the members can change, any other server
+    /// could be one, because it may have been added a moment ago.
+    pub(crate) fn may_be_peer(&self, id: u32) -> bool {
+        if id == self.options.me {
+            return false;
+        }
+        self.options.members.contains_key(&id) || self.members_can_change.load(Ordering::Acquire)
+    }
+
+    /// Starts links to new members, stops those to former ones, and updates the addresses.
     pub(crate) fn set_members(self: &Arc<Shared>, members: &BTreeMap<u32, String>) {
         self.members_can_change.store(true, Ordering::Release);
         let _changing = self.membership_change.lock();
@@ -124,26 +150,14 @@ impl Shared {
             return;
         }
 
-        let mut links = self.links.lock();
-        let former: Vec<_> = links.extract_if(.., |id, _| !members.contains_key(id)).collect();
-        let mut staying = Vec::new();
-        let peers = members.iter().filter(|(id, _)| **id != self.options.me && **id != CLIENT);
-        for (id, address) in peers {
-            if let Some(link) = links.get(id) {
-                staying.push((Arc::clone(link), address));
-                continue;
-            }
-            let link = Link::new(&self.options, Arc::downgrade(self), *id, address.clone());
-            link.start_eventually(&self.node);
-            links.insert(*id, LinkHandle::new(link));
-        }
-        drop(links);
+        let PreviousLinks { removed, kept } = self.update_list_of_links(members);
 
-        // These calls take the links' own locks and wake threads, so the list is unlocked first.
-        for (_, link) in &former {
+        // These calls take the links' own locks and wake threads, so they run without the list's
+        // lock. Unlike `stop`, `retire` runs no callback of a failed call on this thread.
+        for link in &removed {
             link.retire();
         }
-        for (link, address) in &staying {
+        for (link, address) in &kept {
             link.set_address(address);
         }
 
@@ -155,6 +169,29 @@ impl Shared {
         }
     }
 
+    /// Makes the list of links match `members`, and starts the new links.
+    fn update_list_of_links<'a>(
+        self: &Arc<Shared>,
+        members: &'a BTreeMap<u32, String>,
+    ) -> PreviousLinks<'a> {
+        let mut links = self.links.lock();
+        let former_members = links.extract_if(.., |id, _| !members.contains_key(id));
+        let removed = former_members.map(|(_, link)| link).collect();
+
+        let mut kept = Vec::new();
+        let peers = members.iter().filter(|(id, _)| **id != self.options.me && **id != CLIENT);
+        for (&id, address) in peers {
+            if let Some(link) = links.get(&id) {
+                kept.push((Arc::clone(link), address.as_str()));
+            } else {
+                let link = Link::new(&self.options, Arc::downgrade(self), id, address.clone());
+                link.start_eventually(&self.node);
+                links.insert(id, LinkHandle::new(link));
+            }
+        }
+        PreviousLinks { removed, kept }
+    }
+
     /// Closes all connections permanently, and fails the waiting calls.
     pub(crate) fn stop(&self) {
         // This comes first, so that a concurrent `set_members` retires the links that it adds.
@@ -163,7 +200,8 @@ impl Shared {
             link.stop();
         }
 
-        // The server may own client ends, and through them this endpoint.
+        // Break a cycle of references: the server may own client ends, and through them this
+        // endpoint. The destructors run without the locks.
         let server = self.server.lock().take();
         let forwarding = self.forwarding.lock().take();
         drop((server, forwarding));
@@ -172,13 +210,14 @@ impl Shared {
 
 /// Introductions, in which two servers exchange facts and decide whether they belong together.
 impl Shared {
-    /// Acts on the verdict about another server. Returns the address that it advertises, or the
-    /// reason to close the connection.
-    pub(crate) fn enforce(
+    /// Acts on the application's verdict about another server. An error is the reason to close the
+    /// connection. If it is this server that does not belong, the whole endpoint stops.
+    pub(crate) fn act_on_verdict(
         &self,
         introduction: &dyn Introduction,
         verdict: Verdict,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<AdvertisedAddress, String> {
+        // What the application has just learned may lift an earlier refusal of some peer.
         if introduction.has_news() {
             for link in &self.links() {
                 link.reconnect_now();
@@ -211,16 +250,18 @@ impl Shared {
     /// neither calls nor serves its peers, because one of them may know that its data is stale or
     /// belongs to another cluster.
     pub(crate) fn has_tried_all_peers(&self) -> bool {
-        if self.introduction.is_none() || self.tried_all_peers.load(Ordering::Acquire) {
+        if self.introduction.is_none() || self.is_startup_over.load(Ordering::Acquire) {
             return true;
         }
 
         // The list of peers is final only once the server has started, because reading its log may
         // reveal more members.
         let knows_all_peers = self.server.lock().is_some();
-        let has_tried = self.started.elapsed() > STARTUP_HANDSHAKE_TIMEOUT
-            || self.links.lock().values().all(|link| link.was_tried());
-        self.tried_all_peers.fetch_or(knows_all_peers && has_tried, Ordering::AcqRel);
+        let has_timed_out = self.started.elapsed() > STARTUP_HANDSHAKE_TIMEOUT;
+        let has_tried = has_timed_out || self.links.lock().values().all(|link| link.was_tried());
+        if has_tried && knows_all_peers {
+            self.is_startup_over.store(true, Ordering::Release);
+        }
         has_tried
     }
 }

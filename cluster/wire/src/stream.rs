@@ -1,5 +1,6 @@
 //! A TCP connection, with or without TLS, whose two directions belong to two threads. With TLS,
-//! they share one session (maintenance/architecture.md).
+//! they share one session (maintenance/architecture.md). rustls's own stream type cannot be split
+//! in this way, so this module moves the encrypted bytes between the socket and the session itself.
 //!
 //! The session is locked only to encrypt or decrypt in memory, and never while waiting for the
 //! socket. Otherwise a reader that waits for data would block the writer.
@@ -74,18 +75,7 @@ impl Stream {
                 break;
             }
 
-            match tls.read_tls(&mut &tcp) {
-                Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
-                Ok(_) => {
-                    if let Err(problem) = tls.process_new_packets() {
-                        // Send the TLS alert, so that the peer learns the reason.
-                        let _ = tls.write_tls(&mut &tcp);
-                        return Err(io::Error::new(ErrorKind::InvalidData, problem));
-                    }
-                }
-                Err(error) if is_transient(&error) => {}
-                Err(error) => return Err(error),
-            }
+            receive_handshake_records(&mut tls, &tcp)?;
             if began.elapsed() > timeout {
                 return Err(ErrorKind::TimedOut.into());
             }
@@ -108,17 +98,62 @@ impl Stream {
     }
 }
 
+/// Reads from the socket once, and processes what has arrived. A read that times out is no error.
+fn receive_handshake_records(tls: &mut Connection, mut tcp: &net::Stream) -> io::Result<()> {
+    match tls.read_tls(&mut tcp) {
+        Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
+        Ok(_) => {}
+        Err(error) if is_transient(&error) => return Ok(()),
+        Err(error) => return Err(error),
+    }
+
+    if let Err(problem) = tls.process_new_packets() {
+        // Send the TLS alert, so that the peer learns the reason.
+        let _ = tls.write_tls(&mut tcp);
+        return Err(invalid_data(problem));
+    }
+    Ok(())
+}
+
+fn invalid_data(problem: rustls::Error) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, problem)
+}
+
 impl Session {
-    /// Decrypts some of the received bytes. Returns `false` if nothing is left.
-    fn decrypt(&mut self) -> io::Result<bool> {
-        let mut rest = &self.received[self.decrypted_up_to..];
-        if rest.is_empty() {
-            return Ok(false);
+    /// Decrypts received bytes until they yield some `plain_text`, and returns its length. Returns
+    /// `None` if they are used up first.
+    fn decrypt(&mut self, plain_text: &mut [u8]) -> io::Result<Option<usize>> {
+        loop {
+            match self.tls.reader().read(plain_text) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                read => return read.map(Some),
+            }
+
+            let mut rest = &self.received[self.decrypted_up_to..];
+            if rest.is_empty() {
+                return Ok(None);
+            }
+            self.tls.read_tls(&mut rest)?;
+            self.decrypted_up_to = self.received.len() - rest.len();
+            self.tls.process_new_packets().map_err(invalid_data)?;
         }
-        self.tls.read_tls(&mut rest)?;
-        self.decrypted_up_to = self.received.len() - rest.len();
-        let decrypted = self.tls.process_new_packets();
-        decrypted.map(|_| true).map_err(|problem| io::Error::new(ErrorKind::InvalidData, problem))
+    }
+
+    /// Replaces the received bytes, which must have been used up.
+    fn refill(&mut self, encrypted: &[u8]) {
+        self.received.clear();
+        self.received.extend_from_slice(encrypted);
+        self.decrypted_up_to = 0;
+    }
+
+    /// Encrypts a prefix of `plain_text` into `encrypted`, and returns the length of that prefix.
+    fn encrypt(&mut self, plain_text: &[u8], encrypted: &mut Vec<u8>) -> io::Result<usize> {
+        let taken = self.tls.writer().write(plain_text)?;
+        encrypted.clear();
+        while self.tls.wants_write() {
+            self.tls.write_tls(encrypted)?;
+        }
+        Ok(taken)
     }
 }
 
@@ -126,29 +161,17 @@ impl Read for Stream {
     fn read(&mut self, plain_text: &mut [u8]) -> io::Result<usize> {
         let Some(session) = &self.session else { return self.tcp.read(plain_text) };
         loop {
-            // Return plain text as soon as the bytes received so far yield any.
-            let mut state = session.lock();
-            loop {
-                match state.tls.reader().read(plain_text) {
-                    Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                    done => return done,
-                }
-                if !state.decrypt()? {
-                    break;
-                }
+            if let Some(length) = session.lock().decrypt(plain_text)? {
+                return Ok(length);
             }
-            drop(state);
 
-            // They are used up, so wait for more without the lock.
+            // Wait for more encrypted bytes, without the lock.
             self.buffer.resize(READ_BYTES, 0);
             let bytes = self.tcp.read(&mut self.buffer)?;
             if bytes == 0 {
                 return Ok(0);
             }
-            let mut state = session.lock();
-            state.received.clear();
-            state.received.extend_from_slice(&self.buffer[..bytes]);
-            state.decrypted_up_to = 0;
+            session.lock().refill(&self.buffer[..bytes]);
         }
     }
 }
@@ -156,14 +179,7 @@ impl Read for Stream {
 impl Write for Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let Some(session) = &self.session else { return self.tcp.write(bytes) };
-        let mut state = session.lock();
-        let taken = state.tls.writer().write(bytes)?;
-        self.buffer.clear();
-        while state.tls.wants_write() {
-            state.tls.write_tls(&mut self.buffer)?;
-        }
-        drop(state);
-
+        let taken = session.lock().encrypt(bytes, &mut self.buffer)?;
         self.tcp.write_all(&self.buffer)?;
         Ok(taken)
     }

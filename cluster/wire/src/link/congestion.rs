@@ -51,7 +51,7 @@ impl Link {
     /// This follower's share of the backlog, in bytes. It depends on the link's rate, because the
     /// backlog may be due to slow disks, and a fast link must not wait for those.
     fn measure_max_backlog(&self, outbox: &Outbox) -> usize {
-        let rate = outbox.measure().max(MIN_RATE);
+        let rate = outbox.rate_and_remeasure().max(MIN_RATE);
         let followers = self.shared.upgrade().map_or(1, |shared| shared.links.lock().len().max(1));
         (rate as f64 * MAX_BACKLOG_TIME.as_secs_f64()) as usize / followers
     }

@@ -1,7 +1,14 @@
 //! How a [`Link`] opens its connection.
 //!
-//! There are up to four steps of one round trip each: TCP, TLS, the [hello](crate::hello) and the
-//! [introduction]. Errors are plain text, because they end up in the log and in
+//! There are up to four steps of one round trip each:
+//!
+//! 1. TCP, to the configured address or else to one that the other server has advertised.
+//! 2. TLS, if the endpoint has certificates.
+//! 3. The [hello](crate::hello), which names the cluster and both servers.
+//! 4. The [introduction], if the endpoint has one: both servers send *facts* about themselves, and
+//!    the application judges whether they belong together.
+//!
+//! Errors are plain text, because they end up in the log and in
 //! [`PeerStats::problem`](super::PeerStats::problem), and the link tries again whatever the cause.
 
 use std::io::Write;
@@ -17,11 +24,15 @@ use crate::introduction::{self, Introduction};
 use crate::options::Options;
 use crate::outbox::Message;
 use crate::request;
+use crate::shared::Shared;
 use crate::stream::Stream;
 
 /// The timeout for connecting, again for TLS, and again for the answer to the hello. Each takes one
-/// round trip. An operator's command does not keep trying, so it allows the last two twice as long.
+/// round trip.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// An operator's command does not keep trying, so it waits longer for TLS and for the hello.
+const OPERATOR_TIMEOUT: Duration = CONNECT_TIMEOUT.saturating_mul(2);
 
 /// A connection that both sides have accepted.
 pub(super) struct Connection {
@@ -40,20 +51,17 @@ impl Link {
         };
 
         let advertised = self.advertised.lock().clone();
-        if let Some(advertised) = advertised
-            && advertised != address
-            && let Ok(connection) = self.connect_to(&advertised)
-        {
-            return Ok(connection);
+        match advertised {
+            Some(other) if other != address => self.connect_to(&other).map_err(|_| problem),
+            _ => Err(problem),
         }
-        Err(problem)
     }
 
     /// Resolves `host:port`, and uses the first IP address that accepts a TCP connection.
     fn connect_to(&self, address: &str) -> Result<Connection, String> {
         let mut last_problem = "the host name does not resolve to any address".to_owned();
-        for address in net::resolve(address).map_err(|error| error.to_string())? {
-            match net::Stream::connect_timeout(&address, CONNECT_TIMEOUT) {
+        for resolved in net::resolve(address).map_err(|error| error.to_string())? {
+            match net::Stream::connect_timeout(&resolved, CONNECT_TIMEOUT) {
                 Ok(tcp) => return self.shake_hands(tcp),
                 Err(error) => last_problem = error.to_string(),
             }
@@ -68,12 +76,8 @@ impl Link {
 
         self.calls.restart_all_timeouts();
         let is_operator = self.shared.upgrade().is_some_and(|shared| shared.is_operator);
-        let timeout = if is_operator { 2 * CONNECT_TIMEOUT } else { CONNECT_TIMEOUT };
-        let mut writer = match &self.options.tls {
-            Some(tls) => Stream::connect_tls(tcp, tls, self.to, timeout)
-                .map_err(|problem| format!("no connection with TLS: {problem}"))?,
-            None => Stream::plain(tcp),
-        };
+        let timeout = if is_operator { OPERATOR_TIMEOUT } else { CONNECT_TIMEOUT };
+        let mut writer = self.start_tls_if_configured(tcp, timeout)?;
 
         self.calls.restart_all_timeouts();
         writer.write_all(&self.encode_hello(is_operator)).map_err(|error| error.to_string())?;
@@ -87,7 +91,17 @@ impl Link {
         Ok(Connection { writer, reader })
     }
 
-    /// The first bytes to send: the magic number and the hello frame.
+    fn start_tls_if_configured(
+        &self,
+        tcp: net::Stream,
+        timeout: Duration,
+    ) -> Result<Stream, String> {
+        let Some(tls) = &self.options.tls else { return Ok(Stream::plain(tcp)) };
+        Stream::connect_tls(tcp, tls, self.to, timeout)
+            .map_err(|problem| format!("no connection with TLS: {problem}"))
+    }
+
+    /// The first bytes to send: the magic number and the hello frame, whose call id holds flags.
     fn encode_hello(&self, is_operator: bool) -> Vec<u8> {
         let Options { cluster, me, .. } = &*self.options;
         let hello = Hello { version: VERSION, from: *me, to: self.to, cluster: cluster.clone() };
@@ -100,7 +114,10 @@ impl Link {
         frame::write(&mut bytes, Kind::Hello, flags, &hello.encode());
         bytes
     }
+}
 
+/// The introduction, which is repeated on the open connection if this server's facts change.
+impl Link {
     /// Sends this server's facts and judges those in the answer, if the endpoint has introductions.
     fn introduce(
         &self,
@@ -111,8 +128,7 @@ impl Link {
         let Some(introduction) = &shared.introduction else { return Ok(()) };
 
         let request = self.encode_introduction(&**introduction);
-        let mut bytes = Vec::new();
-        frame::write(&mut bytes, Kind::Request, introduction::CALL, &request);
+        let bytes = frame::encode(Kind::Request, introduction::CALL, &request);
         stream.write_all(&bytes).map_err(|error| error.to_string())?;
 
         loop {
@@ -120,11 +136,7 @@ impl Link {
                 .map_err(|error| format!("no introduction: {error}"))?;
             match answer.kind {
                 Kind::Ping | Kind::Ack => {}
-                Kind::Reply => {
-                    let verdict = introduction.judge_answer(self.to, &answer.body);
-                    self.set_advertised(shared.enforce(&**introduction, verdict)?);
-                    return Ok(());
-                }
+                Kind::Reply => return self.judge_facts(&shared, &**introduction, &answer.body),
                 // An older build has no such method. `is_missing` is the hook that reports this.
                 Kind::Failed => {
                     introduction.is_missing();
@@ -156,9 +168,18 @@ impl Link {
         if kind != Kind::Reply {
             return Ok(()); // An older build has no such method.
         }
+        self.judge_facts(&shared, &**introduction, facts).map_err(CloseReason::Refused)
+    }
 
+    /// Accepts the other server and notes its advertised address, or returns why it is refused.
+    fn judge_facts(
+        &self,
+        shared: &Shared,
+        introduction: &dyn Introduction,
+        facts: &[u8],
+    ) -> Result<(), String> {
         let verdict = introduction.judge_answer(self.to, facts);
-        let advertised = shared.enforce(&**introduction, verdict).map_err(CloseReason::Refused)?;
+        let advertised = shared.act_on_verdict(introduction, verdict)?;
         self.set_advertised(advertised);
         Ok(())
     }

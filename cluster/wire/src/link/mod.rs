@@ -127,6 +127,23 @@ impl Link {
             }
         };
 
+        self.emit_sent(call, service, method, bytes);
+
+        let outbox = self.outbox();
+        if !outbox.push(Message { kind: Kind::Request, call, body }) {
+            self.stats.lock().dropped += 1;
+            self.calls.complete(call, Err(CallError::NoReply));
+        }
+    }
+
+    /// Emits the event with which a call begins in a recording.
+    fn emit_sent(
+        &self,
+        call: u64,
+        service: Cow<'static, str>,
+        method: Cow<'static, str>,
+        bytes: u64,
+    ) {
         let direction = Direction { from: self.options.me, to: self.to };
         direction.emit(call, || rpc::What::Sent {
             from: server_name(direction.from).into(),
@@ -136,12 +153,6 @@ impl Link {
             bytes,
             fate: rpc::Fate::Delivered,
         });
-
-        let outbox = self.outbox();
-        if !outbox.push(Message { kind: Kind::Request, call, body }) {
-            self.stats.lock().dropped += 1;
-            self.calls.complete(call, Err(CallError::NoReply));
-        }
     }
 
     /// Fails the calls whose deadline has passed. Returns the next deadline.

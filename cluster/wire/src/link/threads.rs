@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use labrpc::CallError;
+use labrpc::{CallError, Refusal};
 use labrt::Node;
 use log::{info, warn};
 
@@ -59,11 +59,7 @@ impl Link {
             let problem = match attempt {
                 Ok(connection) => {
                     backoff = MIN_BACKOFF;
-                    self.wait_until_all_peers_tried();
-                    self.on_connected();
-                    let reason = self.run_connection(connection);
-                    self.stats.lock().connected = false;
-                    reason.to_string()
+                    self.use_until_lost(connection).to_string()
                 }
                 Err(problem) => problem,
             };
@@ -73,6 +69,15 @@ impl Link {
             backoff = (2 * backoff).min(MAX_BACKOFF);
         }
         self.reset();
+    }
+
+    /// Runs a new connection, during which the link counts as connected.
+    fn use_until_lost(self: &Arc<Link>, connection: Connection) -> CloseReason {
+        self.wait_until_all_peers_tried();
+        self.on_connected();
+        let reason = self.run_connection(connection);
+        self.mark_disconnected();
+        reason
     }
 
     /// Holds back the requests of a starting server until each peer has had a chance to refuse it.
@@ -90,6 +95,12 @@ impl Link {
         stats.connects += 1;
         stats.connected = true;
         stats.problem = None;
+    }
+
+    /// Both threads call this before they close the outbox, because a caller whom the closed outbox
+    /// rejects must already see the link as disconnected.
+    fn mark_disconnected(&self) {
+        self.stats.lock().connected = false;
     }
 
     /// Fails the waiting calls, and logs the problem unless the previous attempt had the same one.
@@ -127,6 +138,7 @@ impl Link {
         let reader_thread = match started {
             Ok(thread) => thread,
             Err(error) => {
+                // The system is out of threads. Free some, so that the next attempt can succeed.
                 if let Some(shared) = self.shared.upgrade() {
                     shared.incoming.shed_clients(&error);
                 }
@@ -136,7 +148,7 @@ impl Link {
 
         let written = connection::run_writer(&mut writer, &outbox, |ids| self.calls.on_sent(ids));
 
-        self.stats.lock().connected = false;
+        self.mark_disconnected();
         connection::close(&writer.tcp, &outbox);
         let read = reader_thread.join().unwrap_or(Err(CloseReason::Closed));
         CloseReason::first_of(written, read)
@@ -156,8 +168,7 @@ impl Link {
             |reply| self.on_reply(reply),
         );
 
-        // A caller whom the closed outbox rejects must already see the link as disconnected.
-        self.stats.lock().connected = false;
+        self.mark_disconnected();
         outbox.close();
         read
     }
@@ -169,15 +180,12 @@ impl Link {
             return self.on_introduction_reply(kind, &body);
         }
 
-        let refusal = match kind {
-            Kind::NotLeader => Some(labrpc::Refusal::NotLeader),
-            Kind::Busy => Some(labrpc::Refusal::Busy),
-            _ => None,
-        };
-        let outcome = match kind {
-            Kind::Reply | Kind::NotLeader | Kind::Busy => Ok(body),
-            Kind::NoReply => Err(CallError::NoReply),
-            Kind::Failed => Err(CallError::Remote(String::from_utf8_lossy(&body).into_owned())),
+        let (outcome, refusal) = match kind {
+            Kind::Reply => (Ok(body), None),
+            Kind::NotLeader => (Ok(body), Some(Refusal::NotLeader)),
+            Kind::Busy => (Ok(body), Some(Refusal::Busy)),
+            Kind::NoReply => (Err(CallError::NoReply), None),
+            Kind::Failed => (Err(CallError::Remote(String::from_utf8_lossy(&body).into())), None),
             kind => return Err(CloseReason::Unexpected(kind)),
         };
         self.calls.complete_with_refusal(call, outcome, refusal);

@@ -1,20 +1,25 @@
-//! The certificates of a process.
+//! The certificates of a process, and the TLS 1.3 settings for its connections.
 //!
 //! All certificates of a cluster are signed by an authority that signs only for this cluster. The
 //! certificate of server 3 has the name `server-3`. Any other certificate belongs to a client.
+//!
+//! Both sides of a connection between endpoints present a certificate (mutual TLS). A server both
+//! opens and accepts such connections, so [`Tls`] has settings for either role.
+
+mod files;
+mod validity;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
-use rustls::client::danger::ServerCertVerifier as _;
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::client::verify_server_name;
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, pem};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
+
+use self::files::{Identity, read_identity, read_roots};
 
 /// The first byte of a connection with TLS: a handshake record.
 pub const HANDSHAKE: u8 = 0x16;
@@ -43,18 +48,12 @@ pub struct Tls {
     roots: Arc<RootCertStore>,
     /// This process's certificate, followed by any intermediate ones.
     chain: Vec<CertificateDer<'static>>,
+    /// The same chain with its key, in the form that a server's settings need.
     signer: Arc<SingleCertAndKey>,
     /// The settings for incoming connections.
     pub(crate) server: Arc<ServerConfig>,
     /// The settings for outgoing connections.
     pub(crate) client: Arc<ClientConfig>,
-}
-
-/// What a process proves its identity with.
-struct Identity {
-    /// Its own certificate, followed by any intermediate ones.
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
 }
 
 impl Tls {
@@ -65,71 +64,15 @@ impl Tls {
     /// [`TlsError`] with the name of the file.
     pub fn load(authority: &Path, certificate: &Path, key: &Path) -> Result<Tls, TlsError> {
         let roots = Arc::new(read_roots(authority)?);
-        let Identity { chain, key } = read_identity(certificate, key)?;
-        let signer = CertifiedKey::from_der(chain.clone(), key.clone_key(), &provider());
-        let signer = Arc::new(SingleCertAndKey::from(signer.map_err(unusable)?));
+        let identity = read_identity(certificate, key)?;
+        let chain = identity.chain.clone();
 
+        let signer = signer_for(&identity)?;
         let server = server_config(&roots, &signer, PROTOCOL, ClientCertificate::Required)?;
-        let identity = Identity { chain: chain.clone(), key };
+
         let mut client = build_client_config(Arc::clone(&roots), Some(identity))?;
         client.alpn_protocols = vec![PROTOCOL.to_vec()];
         Ok(Tls { roots, chain, signer, server, client: Arc::new(client) })
-    }
-
-    /// How much longer peers will accept this certificate, at most ten years. `now` is the time
-    /// since the Unix epoch.
-    pub fn valid_for(&self, now: Duration) -> Duration {
-        const TEN_YEARS_SECS: u64 = 10 * 366 * 24 * 60 * 60;
-        let is_expired_after = |seconds: u64| {
-            let verified = self.verify(now + Duration::from_secs(seconds));
-            matches!(
-                verified,
-                Err(rustls::Error::InvalidCertificate(
-                    CertificateError::Expired | CertificateError::ExpiredContext { .. }
-                ))
-            )
-        };
-
-        // rustls does not expose a valid certificate's dates, so bisect for the first second at
-        // which it counts as expired.
-        let mut low = 0;
-        let mut high = TEN_YEARS_SECS;
-        while low < high {
-            let middle = low.midpoint(high);
-            if is_expired_after(middle) {
-                high = middle;
-            } else {
-                low = middle + 1;
-            }
-        }
-        Duration::from_secs(low)
-    }
-
-    /// Why peers would reject this certificate, whatever names it has. `now` is the time since the
-    /// Unix epoch.
-    pub fn problem(&self, now: Duration) -> Option<String> {
-        match self.verify(now).err()? {
-            rustls::Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            ) => None,
-            problem => Some(problem.to_string()),
-        }
-    }
-
-    /// Verifies this certificate as a peer would. The verifier needs a host name, so we pass
-    /// 127.0.0.1, for which the certificate need not be valid. The name is checked last, so an
-    /// error about the name means that all other checks have passed.
-    fn verify(&self, now: Duration) -> Result<(), rustls::Error> {
-        let verifier =
-            WebPkiServerVerifier::builder_with_provider(Arc::clone(&self.roots), provider());
-        let verifier =
-            verifier.build().map_err(|error| rustls::Error::General(error.to_string()))?;
-
-        let name = ServerName::IpAddress(std::net::Ipv4Addr::LOCALHOST.into());
-        let (own, intermediates) =
-            self.chain.split_first().expect("`read_certificates` returns some");
-        let now = UnixTime::since_unix_epoch(now);
-        verifier.verify_server_cert(own, intermediates, &name, &[], now).map(drop)
     }
 
     /// Whether clients that connect to this name or IP address accept this certificate.
@@ -193,6 +136,13 @@ fn build_client_config(
     }
 }
 
+/// Prepares `identity` for use by a server. Fails if its key does not belong to its certificate.
+fn signer_for(identity: &Identity) -> Result<Arc<SingleCertAndKey>, TlsError> {
+    let Identity { chain, key } = identity;
+    let certified = CertifiedKey::from_der(chain.clone(), key.clone_key(), &provider());
+    Ok(Arc::new(certified.map_err(unusable)?.into()))
+}
+
 /// Whether a server demands a certificate of those who connect to it.
 #[derive(Clone, Copy)]
 enum ClientCertificate {
@@ -232,33 +182,4 @@ fn provider() -> Arc<CryptoProvider> {
 
 fn unusable(problem: impl std::fmt::Display) -> TlsError {
     TlsError::Unusable(problem.to_string())
-}
-
-/// Reads the certificates of the authorities to trust.
-fn read_roots(path: &Path) -> Result<RootCertStore, TlsError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in read_certificates(path)? {
-        roots.add(certificate).map_err(unusable)?;
-    }
-    Ok(roots)
-}
-
-fn read_identity(certificate: &Path, key: &Path) -> Result<Identity, TlsError> {
-    let chain = read_certificates(certificate)?;
-    let first_key = read_sections(key)?.into_iter().next();
-    let key = first_key.ok_or_else(|| TlsError::NoKey(key.to_owned()))?;
-    Ok(Identity { chain, key })
-}
-
-/// Reads all certificates in a PEM file, which must have at least one.
-fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let found = read_sections(path)?;
-    if found.is_empty() { Err(TlsError::Empty(path.to_owned())) } else { Ok(found) }
-}
-
-/// The sections of one kind in a PEM file.
-fn read_sections<T: PemObject>(path: &Path) -> Result<Vec<T>, TlsError> {
-    let file_error = |reason| TlsError::File { path: path.to_owned(), reason };
-    let text = crate::text::read_pem(path).map_err(pem::Error::Io).map_err(file_error)?;
-    T::pem_slice_iter(text.as_bytes()).collect::<Result<_, _>>().map_err(file_error)
 }

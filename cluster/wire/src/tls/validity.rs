@@ -1,0 +1,68 @@
+//! Checks a process's own certificate as its peers would.
+//!
+//! A server can thus tell its operator that the certificate is invalid or about to expire, before
+//! connections begin to fail.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::CertificateError;
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::ServerCertVerifier as _;
+use rustls::pki_types::{ServerName, UnixTime};
+
+use super::{Tls, provider};
+
+impl Tls {
+    /// How much longer peers will accept this certificate, at most ten years. `now` is the time
+    /// since the Unix epoch.
+    pub fn valid_for(&self, now: Duration) -> Duration {
+        const TEN_YEARS_SECS: u64 = 10 * 366 * 24 * 60 * 60;
+
+        // rustls does not expose a valid certificate's dates, so bisect for the first second at
+        // which it counts as expired.
+        let mut low = 0;
+        let mut high = TEN_YEARS_SECS;
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.is_expired_at(now + Duration::from_secs(middle)) {
+                high = middle;
+            } else {
+                low = middle + 1;
+            }
+        }
+        Duration::from_secs(low)
+    }
+
+    fn is_expired_at(&self, time: Duration) -> bool {
+        let Err(rustls::Error::InvalidCertificate(error)) = self.verify(time) else { return false };
+        matches!(error, CertificateError::Expired | CertificateError::ExpiredContext { .. })
+    }
+
+    /// Why peers would reject this certificate, whatever names it has. `now` is the time since the
+    /// Unix epoch.
+    pub fn problem(&self, now: Duration) -> Option<String> {
+        match self.verify(now).err()? {
+            rustls::Error::InvalidCertificate(
+                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
+            ) => None,
+            problem => Some(problem.to_string()),
+        }
+    }
+
+    /// Verifies this certificate as a peer would. The verifier needs a host name, so we pass
+    /// 127.0.0.1, for which the certificate need not be valid. The name is checked last, so an
+    /// error about the name means that all other checks have passed.
+    fn verify(&self, now: Duration) -> Result<(), rustls::Error> {
+        let verifier =
+            WebPkiServerVerifier::builder_with_provider(Arc::clone(&self.roots), provider());
+        let verifier =
+            verifier.build().map_err(|error| rustls::Error::General(error.to_string()))?;
+
+        let name = ServerName::IpAddress(std::net::Ipv4Addr::LOCALHOST.into());
+        let (own, intermediates) =
+            self.chain.split_first().expect("`read_certificates` returns some");
+        let now = UnixTime::since_unix_epoch(now);
+        verifier.verify_server_cert(own, intermediates, &name, &[], now).map(drop)
+    }
+}
