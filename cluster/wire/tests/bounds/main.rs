@@ -1,7 +1,11 @@
 //! Tests with hostile connections and random data. Nothing may crash, and memory and threads must
 //! stay limited.
 //!
-//! These tests have a process of their own, because they count all allocated memory.
+//! Each test starts a server, and misbehaves towards it over plain sockets. Most then check that a
+//! proper client is still served.
+//!
+//! These tests have a process of their own, because they count all allocated memory. The limits on
+//! it are loose: they only have to tell bounded buffers from ones that grow with the input.
 
 #[path = "../endpoints/mod.rs"]
 mod endpoints;
@@ -66,7 +70,19 @@ fn is_closed(stream: &mut TcpStream) -> bool {
     match stream.read(&mut [0; 1000]) {
         Ok(0) => true,
         Ok(_) => false,
-        Err(error) => !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut),
+        Err(error) => !is_timeout(&error),
+    }
+}
+
+fn is_timeout(error: &std::io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
+}
+
+/// Sends `bytes`, or as many as fit before the timeout. Returns whether the connection is open.
+fn try_send(stream: &mut TcpStream, bytes: &[u8]) -> bool {
+    match stream.write_all(bytes) {
+        Ok(()) => true,
+        Err(error) => is_timeout(&error),
     }
 }
 
@@ -148,12 +164,7 @@ fn a_peer_that_never_reads_is_disconnected() {
     stream.set_write_timeout(Some(Duration::from_secs(1))).unwrap();
 
     let began = labrt::now();
-    loop {
-        match stream.write_all(&request) {
-            Ok(()) => {}
-            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
-            Err(_) => break,
-        }
+    while try_send(&mut stream, &request) {
         memory.assert_at_most_mib(5);
         assert!(began.elapsed() < Duration::from_secs(30), "the peer was not disconnected");
         // Send at full speed for a second, which fills every queue. After that, 12 MB a second keep
@@ -180,7 +191,6 @@ fn a_million_random_frames_leak_no_memory() {
 
 /// Sends [random frames](random_frame), and reconnects whenever the server closes the connection.
 fn send_random_frames(frames: usize) {
-    const FRAMES_PER_WRITE: usize = 100;
     let memory = MemoryMeter::start();
     let (server, address) = server(Limits { message_bytes: 1 << 20, ..Limits::default() });
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(3);
@@ -188,24 +198,8 @@ fn send_random_frames(frames: usize) {
     let mut connections = 0;
     let mut sent = 0;
     while sent < frames {
-        let mut stream = connect_with_hello(address);
-        let mut answers = stream.try_clone().unwrap();
-        let reading = labrt::spawn(move || std::io::copy(&mut answers, &mut std::io::sink()));
+        sent += send_on_one_connection(address, frames - sent, &mut rng, &memory);
         connections += 1;
-
-        while sent < frames {
-            let mut bytes = Vec::new();
-            for _ in 0..FRAMES_PER_WRITE {
-                bytes.extend(random_frame(&mut rng));
-            }
-            sent += FRAMES_PER_WRITE;
-            memory.assert_at_most_mib(20);
-            if stream.write_all(&bytes).is_err() {
-                break;
-            }
-        }
-        drop(stream.shutdown(Shutdown::Both)); // The server may have closed it.
-        drop(reading.join());
     }
     println!("{sent} frames on {connections} connections");
 
@@ -214,22 +208,56 @@ fn send_random_frames(frames: usize) {
     assert_still_serves(&client(address, CALL_TIMEOUT));
 }
 
+/// Sends up to `frames` random frames, until the server hangs up. Returns how many were sent.
+fn send_on_one_connection(
+    address: SocketAddr,
+    frames: usize,
+    rng: &mut Xoshiro256PlusPlus,
+    memory: &MemoryMeter,
+) -> usize {
+    const FRAMES_PER_WRITE: usize = 100;
+
+    // Discard the answers, because the server disconnects a peer that does not read.
+    let mut stream = connect_with_hello(address);
+    let mut answers = stream.try_clone().unwrap();
+    let reading = labrt::spawn(move || std::io::copy(&mut answers, &mut std::io::sink()));
+
+    let mut sent = 0;
+    while sent < frames {
+        let batch: Vec<_> = (0..FRAMES_PER_WRITE).map(|_| random_frame(rng)).collect();
+        sent += FRAMES_PER_WRITE;
+        memory.assert_at_most_mib(20);
+        if stream.write_all(&batch.concat()).is_err() {
+            break;
+        }
+    }
+
+    let _ = stream.shutdown(Shutdown::Both); // The server may have closed it.
+    let _ = reading.join();
+    sent
+}
+
 /// A frame with random content: part of a message that never ends, a wrong acknowledgement, or a
 /// call whose arguments cannot be decoded.
 ///
 /// A random kind, a request without names and a flipped bit usually end the connection. So each
-/// occurs only once in 5,000 frames, which lets state build up in the server.
+/// is rare, which lets state build up in the server.
 fn random_frame(rng: &mut Xoshiro256PlusPlus) -> Vec<u8> {
+    const FRAMES_PER_FATAL_FLAW: i32 = 5000;
+    let rarely = |rng: &mut Xoshiro256PlusPlus| rng.random_range(0..FRAMES_PER_FATAL_FLAW) == 0;
+
     let mut body = vec![0; rng.random_range(0..200)];
     rng.fill_bytes(&mut body);
-    let kind = match rng.random_range(0..5000) {
+    let kind = match rng.random_range(0..FRAMES_PER_FATAL_FLAW) {
         0 => rng.random_range(0..=255),
         1..1000 => ACK,
         1000..2000 => PING,
         2000..2500 => REQUEST | MORE,
         _ => REQUEST,
     };
-    if kind == REQUEST && rng.random_range(0..5000) > 0 {
+
+    // Give the body the outer form that its kind needs.
+    if kind == REQUEST && !rarely(rng) {
         body = request_body::<Echo>(&body);
     }
     if kind == ACK {
@@ -238,7 +266,7 @@ fn random_frame(rng: &mut Xoshiro256PlusPlus) -> Vec<u8> {
 
     // With few call ids, the frames of different messages get mixed up.
     let mut bytes = frame(kind, rng.random_range(0..20), &body);
-    if rng.random_range(0..5000) == 0 {
+    if rarely(rng) {
         let bit = rng.random_range(0..bytes.len() * 8);
         bytes[bit / 8] ^= 1 << (bit % 8);
     }

@@ -1,5 +1,9 @@
 //! Draws the [`Environment`] of a run from its seed.
 //!
+//! Each of the first three functions draws some hardware, a load, and an *upset*, which is the one
+//! event that disturbs the run. The load is relative to the hardware's *capacity*, the most calls
+//! per second that it allows. Many times are multiples of the servers' timeout for a request.
+//!
 //! docs/services/overload.md promises progress in the ranges that are drawn here, so change both
 //! together. All ranges are sampled log-uniformly. The probabilities only decide how often each
 //! kind of environment is tried.
@@ -9,7 +13,7 @@ use std::time::Duration;
 
 use rsm::Reads;
 
-use crate::environment::{Environment, MBIT, MIB, SECOND, Upset};
+use crate::environment::{Environment, MBIT, MIB, Network, SECOND, Upset};
 use crate::random::{chance, log_uniform, one_of};
 use crate::workload::Uneven;
 
@@ -28,14 +32,14 @@ pub(crate) enum Execution {
 }
 
 /// An overload with a burst or a failover.
-pub(crate) fn overloaded(uses_wire: bool, execution: Execution) -> Environment {
-    /// The work that the clients bring with one call each. A call takes about one timeout at most,
-    /// so they ask for at least twice the capacity.
+pub(crate) fn overloaded(network: Network, execution: Execution) -> Environment {
+    /// How long the group needs to answer one call of every client. A client calls again after
+    /// about one timeout at most, so together they ask for at least twice the capacity.
     const WORK_IN_TIMEOUTS: Range<f64> = 2.0..6.0;
     const MIN_CLIENTS: f64 = 8.0;
     const DEADLINE_FACTOR: Range<f64> = 1.0..4.0;
 
-    let mut environment = slow_hardware(uses_wire, execution);
+    let mut environment = slow_hardware(network, execution);
     let calls_per_timeout = environment.capacity() * environment.timeout.as_secs_f64();
     let clients = calls_per_timeout * log_uniform(WORK_IN_TIMEOUTS);
     environment.clients = clients.max(MIN_CLIENTS) as usize;
@@ -45,23 +49,25 @@ pub(crate) fn overloaded(uses_wire: bool, execution: Execution) -> Environment {
 }
 
 /// Any hardware, with a failover at no more than half of its capacity.
-pub(crate) fn below_capacity(uses_wire: bool) -> Environment {
+pub(crate) fn below_capacity(network: Network) -> Environment {
     const LOAD: Range<f64> = 0.2..0.5;
 
-    let environment = any_hardware(uses_wire, Execution::Instant);
+    let environment = any_hardware(network, Execution::Instant);
+
+    // Even half the capacity of fast hardware would take too long to simulate, so it gets less.
     let affordable_share = (affordable_rate(&environment) / environment.capacity()).min(1.0);
     let load = affordable_share * log_uniform(LOAD);
     Environment { upset: Upset::Failover(environment.timeout), ..environment.with_load(load) }
 }
 
 /// A server returns to a state of some megabytes, while writes take most of the links.
-pub(crate) fn returning_server(uses_wire: bool) -> Environment {
+pub(crate) fn returning_server(network: Network) -> Environment {
     const SOME_MEGABYTES: Range<f64> = 1e6..8e6;
     const LOAD: Range<f64> = 0.5..0.75;
     /// The server misses about one full log, so that it needs a snapshot only in some runs.
     const MISSED_LOGS: Range<f64> = 0.5..2.0;
 
-    let mut environment = slow_hardware(uses_wire, Execution::Instant);
+    let mut environment = slow_hardware(network, Execution::Instant);
     environment.state_bytes = log_uniform(SOME_MEGABYTES) as usize;
     environment.max_log_bytes = log_uniform(SOME_MEGABYTES) as usize;
 
@@ -71,6 +77,7 @@ pub(crate) fn returning_server(uses_wire: bool) -> Environment {
     Environment { upset: Upset::Return(downtime), ..environment.with_load(load) }
 }
 
+/// Draws a burst of far more calls than can be answered in time, or a crash of the leader.
 fn burst_or_failover(timeout: Duration, calls_per_timeout: f64) -> Upset {
     const BURST_IN_TIMEOUTS: f64 = 10.0;
     const MAX_BURST_CALLS: f64 = 500.0;
@@ -91,9 +98,9 @@ fn affordable_rate(environment: &Environment) -> f64 {
 }
 
 /// Draws hardware that a run can afford to saturate.
-fn slow_hardware(uses_wire: bool, execution: Execution) -> Environment {
+fn slow_hardware(network: Network, execution: Execution) -> Environment {
     loop {
-        let environment = any_hardware(uses_wire, execution);
+        let environment = any_hardware(network, execution);
         if environment.capacity() <= affordable_rate(&environment) {
             return environment;
         }
@@ -101,13 +108,17 @@ fn slow_hardware(uses_wire: bool, execution: Execution) -> Environment {
 }
 
 /// Draws the servers, their links and the kind of requests, but not the load or the upset.
-fn any_hardware(uses_wire: bool, execution: Execution) -> Environment {
+fn any_hardware(network: Network, execution: Execution) -> Environment {
+    /// From one rack to different continents.
     const LATENCY_SECS: Range<f64> = 0.0001..0.2;
+    const STATE_BYTES: Range<f64> = 1e4..8e6;
+    const MAX_LOG_BYTES: Range<f64> = 1e6..16e6;
+    const COST_SECS: UnevenRanges = UnevenRanges { even: 0.004..0.5, high: 0.02..1.0 };
 
     let servers = if chance(0.5) { 3 } else { 5 };
     let disks = Disks::draw();
     let mut environment = Environment {
-        uses_wire,
+        network,
         value_bytes: value_bytes(execution),
         sync_times: (0..servers).map(|_| disks.draw_sync_time()).collect(),
         start_delays: (0..servers).map(|_| start_delay()).collect(),
@@ -115,12 +126,12 @@ fn any_hardware(uses_wire: bool, execution: Execution) -> Environment {
         bandwidth: bandwidth(),
         read_share: one_of(&[0.0, 0.1, 0.5, 0.9]),
         reads: if chance(0.5) { Reads::Logged } else { Reads::ReadIndex },
-        state_bytes: log_uniform(1e4..8e6) as usize,
-        max_log_bytes: log_uniform(1e6..16e6) as usize,
+        state_bytes: log_uniform(STATE_BYTES) as usize,
+        max_log_bytes: log_uniform(MAX_LOG_BYTES) as usize,
         ..Environment::plain()
     };
     if execution == Execution::Costly {
-        environment.cost_secs = UnevenRanges { even: 0.004..0.5, high: 0.02..1.0 }.draw();
+        environment.cost_secs = COST_SECS.draw();
     }
     environment.timeout = timeout(&environment);
     environment
@@ -132,7 +143,8 @@ fn timeout(environment: &Environment) -> Duration {
     const KVD_TIMEOUT: Duration = Duration::from_secs(3);
 
     let commits_slowly = environment.commit_time() > SECOND * 2 / 3;
-    if commits_slowly || (environment.uses_wire && chance(0.3)) {
+    let imitates_kvd = || environment.uses_wire() && chance(0.3);
+    if commits_slowly || imitates_kvd() {
         (environment.commit_time() * 3 / 2).max(KVD_TIMEOUT)
     } else {
         environment.timeout

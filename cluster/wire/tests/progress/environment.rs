@@ -2,6 +2,11 @@
 //!
 //! Most tests [draw](crate::draw) an environment from their seed. They then judge a service by the
 //! capacity and the times that are derived here.
+//!
+//! The model has two resources: the state machine, and the link from the leader to a follower. A
+//! request's [`Demand`] is the time for which it occupies each, and the busier one sets the
+//! *capacity*. For example, a value of 125 kB occupies a link of 10 Mbit/s for 0.1 s, so no service
+//! can answer more than 10 such writes per second. Disks only add delay, as syncs can be batched.
 
 use std::fmt;
 use std::time::Duration;
@@ -18,6 +23,21 @@ pub(crate) const MBIT: u64 = 125_000;
 
 /// The size of the largest value, in bytes.
 pub(crate) const MIB: f64 = (1 << 20) as f64;
+
+/// What carries the messages between the servers.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) enum Network {
+    /// The in-process network of the labs.
+    Labrpc,
+    /// This crate, on simulated TCP.
+    Wire,
+}
+
+impl Network {
+    pub(crate) fn wire_with_probability(probability: f64) -> Network {
+        if chance(probability) { Network::Wire } else { Network::Labrpc }
+    }
+}
 
 /// The one event that disturbs the group while it is under load.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -37,8 +57,7 @@ pub(crate) enum Upset {
 /// Everything that distinguishes one run from another, apart from the scheduling.
 #[derive(Clone, Debug)]
 pub(crate) struct Environment {
-    /// Whether the servers are connected by `wire`, and not by labrpc's network.
-    pub(crate) uses_wire: bool,
+    pub(crate) network: Network,
     /// How long each server's disk takes to sync. This also gives the number of servers.
     pub(crate) sync_times: Vec<Duration>,
     /// How late each server starts. Servers beyond the end of the list start on time.
@@ -62,8 +81,8 @@ pub(crate) struct Environment {
     pub(crate) max_log_bytes: usize,
 
     pub(crate) clients: usize,
-    /// The calls that the clients together begin in a second, if they are answered in time, as a
-    /// multiple of the [capacity](Environment::capacity).
+    /// The rate of calls that the clients aim for together, as a multiple of the
+    /// [capacity](Environment::capacity). Each makes one call at a time, so slow answers lower it.
     pub(crate) load: f64,
     /// How long a client waits for an answer before it gives up.
     pub(crate) deadline: Duration,
@@ -78,7 +97,7 @@ impl Environment {
     /// An overload of three servers, for tests that spell out how theirs differs from it.
     pub(crate) fn plain() -> Environment {
         Environment {
-            uses_wire: false,
+            network: Network::Labrpc,
             sync_times: vec![Duration::from_millis(2); 3],
             start_delays: Vec::new(),
             latency: Duration::from_millis(1),
@@ -109,6 +128,10 @@ impl Environment {
         self.sync_times.len()
     }
 
+    pub(crate) fn uses_wire(&self) -> bool {
+        self.network == Network::Wire
+    }
+
     pub(crate) fn is_overloaded(&self) -> bool {
         self.load > 1.0
     }
@@ -129,7 +152,10 @@ impl Environment {
             key: None,
         }
     }
+}
 
+/// What the hardware can do at best.
+impl Environment {
     /// The mean size of a request's value, where a read counts as empty.
     pub(crate) fn mean_bytes(&self) -> f64 {
         self.value_bytes.mean() * (1.0 - self.read_share)
@@ -143,7 +169,8 @@ impl Environment {
         *self.sync_times.iter().max().unwrap()
     }
 
-    /// The time that the largest entry needs to commit, if it arrives just after a sync has begun.
+    /// The time that the largest entry needs to commit: its transmission, a round trip and two
+    /// syncs, because it may arrive just after a sync has begun.
     pub(crate) fn commit_time(&self) -> Duration {
         let transmission = Duration::from_secs_f64(self.value_bytes.high / self.bandwidth as f64);
         2 * (self.slowest_sync() + self.latency) + transmission
@@ -162,7 +189,7 @@ impl Environment {
 
     /// The seconds for which `request` occupies the machine, and a link. Throughput is measured in
     /// these units, so that a service gains nothing from preferring cheap requests.
-    pub(crate) fn work(&self, request: Request) -> Demand {
+    pub(crate) fn demand_of(&self, request: Request) -> Demand {
         self.demand(request.cost.as_secs_f64(), request.bytes as f64)
     }
 
@@ -182,16 +209,12 @@ impl Environment {
         let batches = bytes.div_ceil(BATCH_BYTES) as u32;
         Duration::from_secs_f64(secs_on_link) + self.commit_time() * batches
     }
+}
 
+/// The faults of a run.
+impl Environment {
     /// The crashes to inject: one at time zero for each late start, and any that the upset needs.
     pub(crate) fn schedule(&self, upset_at: Duration) -> Schedule {
-        let millis = |time: Duration| time.as_millis() as u64;
-        let crash = |at, lasts, who| Fault {
-            at_ms: millis(at),
-            lasts_ms: millis(lasts),
-            kind: FaultKind::Crash { who },
-        };
-
         let mut faults = Vec::new();
         for (server, start) in self.start_delays.iter().enumerate() {
             if !start.is_zero() {
@@ -211,9 +234,17 @@ impl Environment {
     }
 }
 
+fn crash(at: Duration, downtime: Duration, who: Target) -> Fault {
+    Fault {
+        at_ms: at.as_millis() as u64,
+        lasts_ms: downtime.as_millis() as u64,
+        kind: FaultKind::Crash { who },
+    }
+}
+
 impl fmt::Display for Environment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.uses_wire {
+        if self.uses_wire() {
             write!(f, "wire, ")?;
         }
         let mbits = self.bandwidth / MBIT;

@@ -2,7 +2,9 @@
 //! seed would silently stand for another environment after any change of the draw.
 //!
 //! Each test runs the whole [scenario](crate::scenario), with all of its checks. The odd numbers
-//! describe the run that failed, and have no meaning of their own.
+//! describe the run that failed, and have no meaning of their own. A test lists only how it differs
+//! from [`Environment::plain`]: three servers with fast disks, links of 10 Mbit/s and a timeout of
+//! 1 s, which are offered four times the load that they can carry.
 
 use std::time::Duration;
 
@@ -11,10 +13,11 @@ use rsm::Reads::ReadIndex;
 use shardkv::group::Machine as Shardkv;
 use tester::lab_test;
 
-use crate::environment::{Environment, MBIT, MIB, SECOND, Upset};
+use crate::costly::Costly;
+use crate::environment::{Environment, MBIT, MIB, Network, SECOND, Upset};
 use crate::options;
 use crate::scenario::run;
-use crate::services::{Costly, Service};
+use crate::services::Service;
 use crate::workload::Uneven;
 
 fn ms(millis: u64) -> Duration {
@@ -30,6 +33,7 @@ fn run_with<S: Service>(change: fn(&mut Environment)) -> impl Fn() + Send + Sync
     }
 }
 
+/// Each value occupies a link for over half a second, so two in one batch exceed the timeout.
 #[test]
 fn a_batch_of_large_values_does_not_outlast_the_timeout() {
     let body = run_with::<Kvraft>(|environment| {
@@ -44,6 +48,8 @@ fn a_batch_of_large_values_does_not_outlast_the_timeout() {
     lab_test!(options(), body);
 }
 
+/// The clients give up after 1.3 s, so a request cannot afford to wait for nearly a timeout in
+/// the queue, and then again in the log.
 #[test]
 fn the_waits_in_queue_and_log_together_do_not_outlast_a_short_deadline() {
     let body = run_with::<Kvraft>(|environment| {
@@ -59,6 +65,7 @@ fn the_waits_in_queue_and_log_together_do_not_outlast_a_short_deadline() {
     lab_test!(options(), body);
 }
 
+/// A link carries about 16 values during one slow sync, so at least as many must be in flight.
 #[test]
 fn a_pipeline_gets_deep_enough_for_the_disks() {
     let body = run_with::<Kvraft>(|environment| {
@@ -72,6 +79,7 @@ fn a_pipeline_gets_deep_enough_for_the_disks() {
     lab_test!(options(), body);
 }
 
+/// Most requests are reads, which wait for a long round trip without occupying the state machine.
 #[test]
 fn reads_are_not_refused_while_the_machine_is_idle() {
     let body = run_with::<Costly>(|environment| {
@@ -86,10 +94,11 @@ fn reads_are_not_refused_while_the_machine_is_idle() {
     lab_test!(options(), body);
 }
 
+/// A sync takes a whole second, so `wire` must allow a follower several seconds for its answer.
 #[test]
 fn calls_do_not_fail_while_they_wait_for_a_disk() {
     let body = run_with::<Costly>(|environment| {
-        environment.uses_wire = true;
+        environment.network = Network::Wire;
         environment.sync_times = vec![SECOND; 3];
         environment.latency = ms(120);
         environment.cost_secs = Uneven::even(0.073);
@@ -103,10 +112,11 @@ fn calls_do_not_fail_while_they_wait_for_a_disk() {
     lab_test!(options(), body);
 }
 
+/// If a follower handled pipelined requests out of order, the leader would have to resend them.
 #[test]
 fn pipelined_requests_do_not_swap_places() {
     let body = run_with::<Costly>(|environment| {
-        environment.uses_wire = true;
+        environment.network = Network::Wire;
         environment.sync_times = vec![ms(3); 5];
         environment.latency = ms(1) / 10;
         environment.value_bytes = Uneven::even(37e3);
@@ -118,10 +128,11 @@ fn pipelined_requests_do_not_swap_places() {
     lab_test!(options(), body);
 }
 
+/// Slow syncs and occasional heavy requests make replies late, so that clerks have to retry.
 #[test]
 fn clerks_wait_for_the_reply_to_their_retry() {
     let body = run_with::<Costly>(|environment| {
-        environment.uses_wire = true;
+        environment.network = Network::Wire;
         environment.sync_times = vec![ms(301); 3];
         environment.read_share = 0.1;
         environment.reads = ReadIndex;
@@ -141,7 +152,7 @@ fn clerks_wait_for_the_reply_to_their_retry() {
 #[test]
 fn large_values_are_answered_between_distant_sites() {
     let body = run_with::<Kvraft>(|environment| {
-        environment.uses_wire = true;
+        environment.network = Network::Wire;
         environment.latency = ms(200);
         environment.bandwidth = 1000 * MBIT;
         environment.value_bytes = Uneven::even(MIB);

@@ -1,7 +1,13 @@
-//! The phases of a run, and the checks at its end. `main.rs` has a picture and the rules.
+//! The scenario of every progress test. It has three phases:
 //!
-//! The *upset* is the one event that happens under load, such as a failover. The test framework's
-//! *nemesis* injects the crashes, and its *oracle* fails the run if writes pause for too long.
+//! 1. **Warm-up.** The servers start, some of them late, and clients fill the state.
+//! 2. **Full load.** One event, the *upset*, disturbs the group: a failover, for example. Once the
+//!    group has had time to recover, its throughput is measured.
+//! 3. **Calm.** The load falls. Now every call must be answered, and every server must catch up.
+//!
+//! Throughout, the test framework's *nemesis* injects the crashes, and its *oracle* fails the run
+//! if writes pause for too long. A load is given as a multiple of the *capacity*, the most calls
+//! per second that the environment's hardware allows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +18,7 @@ use tester::nemesis::{Nemesis, Schedule};
 use crate::TIME_LIMIT;
 use crate::draw::MAX_START_DELAY;
 use crate::environment::{Environment, SECOND, Upset};
+use crate::filling::{Filling, fill_state};
 use crate::group::{Group, LOADED_GROUP};
 use crate::load::{Clients, Load};
 use crate::services::Service;
@@ -21,14 +28,43 @@ use crate::workload::Request;
 /// The load in the calm phase, as a share of the capacity.
 const CALM_LOAD: f64 = 0.2;
 
-/// What the phases of a run pass on to the final checks.
-struct Outcome {
+/// The least [`Performance::served_share`] that passes.
+const MIN_SHARE: f64 = 0.7;
+
+/// Up to this load, a service must reach [`MIN_SHARE_AT_LIGHT_LOAD`] instead.
+const LIGHT_LOAD: f64 = 0.5;
+const MIN_SHARE_AT_LIGHT_LOAD: f64 = 0.9;
+
+/// On average, a follower must be sent each entry less often than this.
+const MAX_COPIES_PER_ENTRY: f64 = 1.5;
+
+/// The times up to the upset. They are fixed at the start, because the nemesis must know them.
+struct Timetable {
+    began: Instant,
+    /// The time for all servers to start, and for an election, which takes a few commits.
+    startup_time: Duration,
+    filled_at: Instant,
+    upset_at: Instant,
+}
+
+impl Timetable {
+    fn starting_now(environment: &Environment) -> Timetable {
+        let began = now();
+        let startup_time = MAX_START_DELAY + 3 * environment.commit_time();
+        let filled_at = began + startup_time + Filling::plan(environment).duration;
+
+        // The full load gets some time to fill the queues before the upset.
+        let upset_at = filled_at + 2 * environment.timeout;
+        Timetable { began, startup_time, filled_at, upset_at }
+    }
+}
+
+/// How a service has done under the full load.
+struct Performance {
     /// The share of its time bound that a return or a move has taken. `None` for other upsets.
     bound_used: Option<f64>,
-    /// The result of [`measure_and_stop`].
+    /// The throughput, as a share of the capacity in an overload, or else of the offered load.
     served_share: f64,
-    /// Every call that begins from this time on must be answered.
-    calm_at: Instant,
 }
 
 /// Takes the service `S` through all phases.
@@ -37,43 +73,53 @@ pub(crate) fn run<S: Service>(environment: Environment) {
         return;
     }
     let environment = &environment;
-    let timeout = environment.timeout;
     let load = Load::new(Group::<S>::start(environment.clone(), TIME_LIMIT));
     load.group.cluster.begin(&format!("Test: {environment}"));
     S::prepare(&load.group);
 
-    // The nemesis needs the time of the upset in advance. An election takes a few commits.
-    let began = now();
-    let startup_time = MAX_START_DELAY + 3 * environment.commit_time();
-    let filled_at = began + startup_time + Filling::plan(environment).duration;
-    let upset_at = filled_at + 2 * timeout;
+    let Timetable { began, startup_time, filled_at, upset_at } =
+        Timetable::starting_now(environment);
     let nemesis = start_nemesis(&load, &environment.schedule(upset_at - began));
-
     let steady_writer = start_steady_writer(&load);
+
     sleep(startup_time);
     fill_state(&load, filled_at);
+    let performance = run_full_load(&load, upset_at);
+    let calm_at = run_calm(&load, nemesis, steady_writer);
 
-    // Raise the load, go through the upset, and measure.
+    report_and_check(&load, performance, calm_at);
+    load.group.end();
+}
+
+/// Raises the load, goes through the upset, and measures the throughput after it.
+fn run_full_load<S: Service>(load: &Arc<Load<S>>, upset_at: Instant) -> Performance {
+    let environment = &load.group.environment;
     let full_rate = environment.load * environment.capacity();
     let clients = load.start_clients(environment.clients, full_rate, Environment::draw_request);
     sleep_until(upset_at);
-    let bound_used = go_through_upset(&load);
-    let served_share = measure_and_stop(&load, clients);
 
-    // Lower the load. The calm begins once the backlog has had time to drain.
-    let calm_at = now() + timeout + environment.highest_cost();
-    let calm_clients = start_calm_clients(&load);
-    sleep_until(calm_at + 2 * timeout);
+    let bound_used = go_through_upset(load);
+    let served_share = measure_and_stop(load, clients);
+    Performance { bound_used, served_share }
+}
+
+/// Runs a light load until all servers have caught up, and then stops all clients. Returns the time
+/// by which the backlog should have drained, so that every later call must have been answered.
+fn run_calm<S: Service>(load: &Arc<Load<S>>, nemesis: Nemesis, steady_writer: Clients) -> Instant {
+    let environment = &load.group.environment;
+    let calm_at = now() + environment.timeout + environment.highest_cost();
+    let calm_clients = start_calm_clients(load);
+    sleep_until(calm_at + 2 * environment.timeout);
+
     nemesis.finish();
     let bound = catch_up_time(environment, CALM_LOAD);
     wait_within(bound, "a server is still behind", environment, || load.group.probe_all_keep_up());
+
     for clients in [steady_writer, calm_clients] {
         clients.stop_at(now());
         clients.join();
     }
-
-    report_and_check(&load, Outcome { bound_used, served_share, calm_at });
-    load.group.end();
+    calm_at
 }
 
 /// Starts injecting the faults of `schedule`, with the oracle watching.
@@ -95,43 +141,8 @@ fn start_steady_writer<S: Service>(load: &Arc<Load<S>>) -> Clients {
     load.start_clients(1, WRITES_PER_SECOND, |_| Request::write(VALUE_BYTES))
 }
 
-/// The writes that bring the state to the size that the environment asks for.
-struct Filling {
-    value_bytes: usize,
-    writes_per_second: f64,
-    duration: Duration,
-}
-
-impl Filling {
-    fn plan(environment: &Environment) -> Filling {
-        const MIN_VALUES: usize = 8;
-        const MAX_VALUE_BYTES: usize = 32_000;
-        const MAX_WRITES_PER_SECOND: f64 = 50.0;
-
-        let value_bytes = (environment.state_bytes / MIN_VALUES).min(MAX_VALUE_BYTES);
-        let values = environment.state_bytes / value_bytes;
-        let half_a_link = environment.bandwidth as f64 / 2.0;
-        let writes_per_second = (half_a_link / value_bytes as f64).min(MAX_WRITES_PER_SECOND);
-        let duration = SECOND.mul_f64(values as f64 / writes_per_second);
-        Filling { value_bytes, writes_per_second, duration }
-    }
-}
-
-/// Writes to random keys until `end`, with enough clients for each call to take a whole timeout.
-fn fill_state<S: Service>(load: &Arc<Load<S>>, end: Instant) {
-    let environment = &load.group.environment;
-    let rate = Filling::plan(environment).writes_per_second;
-    let count = (rate * environment.timeout.as_secs_f64()) as usize;
-    let clients = load.start_clients(count, rate, |environment| {
-        let key = Some(labrt::random_u64() as u32);
-        Request { key, ..Request::write(Filling::plan(environment).value_bytes) }
-    });
-    clients.stop_at(end);
-    sleep_until(end);
-}
-
 /// Causes the upset, unless it is a crash by the nemesis, and waits until the group should have
-/// recovered. Returns [`Outcome::bound_used`].
+/// recovered. Returns [`Performance::bound_used`].
 fn go_through_upset<S: Service>(load: &Arc<Load<S>>) -> Option<f64> {
     let environment = &load.group.environment;
     match environment.upset {
@@ -176,8 +187,7 @@ fn move_shards<S: Service>(load: &Arc<Load<S>>) -> f64 {
     })
 }
 
-/// Lets `clients` run for one measurement. Returns which share the service has done of its capacity
-/// if it is overloaded, and of the offered load otherwise.
+/// Lets `clients` run for one measurement, and returns [`Performance::served_share`].
 fn measure_and_stop<S: Service>(load: &Load<S>, clients: Clients) -> f64 {
     let environment = &load.group.environment;
     // A measurement must span several commits, and many of the heaviest requests.
@@ -204,8 +214,8 @@ fn start_calm_clients<S: Service>(load: &Arc<Load<S>>) -> Clients {
 }
 
 /// Prints the figures of a run, and checks its throughput, its calm phase and its resent entries.
-fn report_and_check<S: Service>(load: &Load<S>, outcome: Outcome) {
-    let Outcome { bound_used, served_share, calm_at } = outcome;
+fn report_and_check<S: Service>(load: &Load<S>, performance: Performance, calm_at: Instant) {
+    let Performance { bound_used, served_share } = performance;
     let environment = &load.group.environment;
     let pause = load.longest_pause();
     let lost = load.lost_since(calm_at);
@@ -219,11 +229,10 @@ fn report_and_check<S: Service>(load: &Load<S>, outcome: Outcome) {
         recovery_time(environment).as_secs_f64(),
     );
 
-    // These thresholds are rules 3 to 5 in `main.rs`.
-    let min_share = if environment.load > 0.5 { 0.7 } else { 0.9 };
+    let min_share = if environment.load > LIGHT_LOAD { MIN_SHARE } else { MIN_SHARE_AT_LIGHT_LOAD };
     assert!(served_share >= min_share, "the service does {served_share:.2} of what it could do");
     assert!(lost == 0, "{lost} calls got no answer after the load had fallen");
-    assert!(copies < 1.5, "the followers were sent each entry {copies:.1} times");
+    assert!(copies < MAX_COPIES_PER_ENTRY, "the followers were sent each entry {copies:.1} times");
 }
 
 /// Repeats `probe`, which must take some time itself, until it succeeds. Returns the share of

@@ -1,4 +1,7 @@
-//! shardkv, with a second group that joins or leaves.
+//! Adapts shardkv to the progress scenario, to check that shards can move during an overload.
+//!
+//! Besides the group that gets the load, the cluster has a second group, which joins or leaves, and
+//! a single server that stores the configuration (the assignment of shards to groups).
 //!
 //! The load is on a shard that stays with the first group, so its capacity stays the same. The
 //! state is spread over all shards, and half of it moves.
@@ -48,6 +51,17 @@ impl Group<Machine> {
         }
         config
     }
+
+    /// Checks that group `giver` has deleted `shard`, which `config` has taken from it. A group
+    /// that still had its copy would agree to freeze it again.
+    fn assert_shard_deleted(&self, giver: u64, shard: ShardId, config: &ShardConfig) {
+        let connect = self.connect();
+        let ends = self.server_names(giver).iter().map(|name| connect(name)).collect();
+        let clerk = GroupClerk::new(ends).with_timeout(self.clerk_timeout());
+
+        let frozen = clerk.freeze_shard(10 * SECOND, shard, config.num());
+        assert_eq!(frozen, Ok(Err(kvapi::Error::WrongGroup)), "the old copy was not deleted");
+    }
 }
 
 impl Service for Machine {
@@ -56,16 +70,18 @@ impl Service for Machine {
         (server.rsm().clone(), server.services())
     }
 
+    /// A clerk that puts the load on a key whose shard never leaves the loaded group.
     fn clerk(group: &Group<Self>) -> Clerk {
         let connect = group.connect();
         let both = group.config_after_joins(&[LOADED_GROUP, SECOND_GROUP]);
-        let stays = |key: &String| both.gid_of(ShardId::of_key(key)) == Gid::FIRST;
+        let stays = |key: &String| both.gid_of(ShardId::of_key(key)) == gid(LOADED_GROUP);
         let key = (0..).map(|number| format!("k{number}")).find(stays).unwrap();
 
         let clerk = ShardClerk::new(connect, &store_name());
         key_value_clerk(clerk.with_timeout(group.clerk_timeout()), key)
     }
 
+    /// Starts the second group and the store, and sets up the configuration before the move.
     fn prepare(group: &Group<Self>) {
         group.start_another(SECOND_GROUP);
         let store = |_| vec![hosted([kvsrv::KvServer::new().service()], || {})];
@@ -82,24 +98,20 @@ impl Service for Machine {
         }
     }
 
+    /// Lets the second group join or leave. Either way, the shards that move are those which it
+    /// owns while it is a member.
     fn move_shards(group: &Group<Self>) {
         let mut config = group.config_after_joins(&[LOADED_GROUP, SECOND_GROUP]);
-        let mut giver = LOADED_GROUP;
-        let last_moved =
-            ShardId::all().filter(|shard| config.gid_of(*shard) != Gid::FIRST).last().unwrap();
-        if group.environment.upset == Upset::Leave {
+        let moving = ShardId::all().filter(|shard| config.gid_of(*shard) != gid(LOADED_GROUP));
+        let last_moved = moving.last().unwrap();
+
+        let is_leave = group.environment.upset == Upset::Leave;
+        if is_leave {
             config.leave_balance(&[gid(SECOND_GROUP)]).unwrap();
-            giver = SECOND_GROUP;
         }
         assert_eq!(group.controller().change_config_to(&config), Ok(Change::Done));
 
-        // The giver must have deleted its copy. If it still had one, it would freeze it again.
-        let connect = group.connect();
-        let clerk =
-            GroupClerk::new(group.server_names(giver).iter().map(|name| connect(name)).collect());
-        let clerk = clerk.with_timeout(group.clerk_timeout());
-
-        let frozen = clerk.freeze_shard(10 * SECOND, last_moved, config.num());
-        assert_eq!(frozen, Ok(Err(kvapi::Error::WrongGroup)), "the old copy was not deleted");
+        let giver = if is_leave { SECOND_GROUP } else { LOADED_GROUP };
+        group.assert_shard_deleted(giver, last_moved, &config);
     }
 }

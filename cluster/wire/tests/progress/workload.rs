@@ -38,6 +38,11 @@ impl Request {
     pub(crate) fn write(bytes: usize) -> Request {
         Request { is_read: false, bytes, cost: Duration::ZERO, key: None }
     }
+
+    /// Some text of the right size.
+    pub(crate) fn value(self) -> String {
+        "v".repeat(self.bytes)
+    }
 }
 
 /// A quantity that has a usual value, and a high one in some share of the requests.

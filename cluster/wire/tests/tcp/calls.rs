@@ -4,6 +4,7 @@
 //! Each test has one server, with id 1, and a client that is given the timeout for its calls. The
 //! server's `Echo` and `EchoText` return their argument, and `Hang` never answers.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -12,8 +13,8 @@ use labrpc::{CallError, Method};
 use wire::Limits;
 
 use super::{
-    Echo, EchoText, Hang, client, local_listener, on_sockets_and_simulated, server, test_server,
-    wait_for,
+    Echo, EchoText, Hang, client, echoes, local_listener, on_sockets_and_simulated, server,
+    test_server, wait_for,
 };
 
 /// A method that the test server does not have.
@@ -57,15 +58,25 @@ fn a_request_beyond_the_servers_limit_fails_immediately() {
         let server = wire::Endpoint::start(options).unwrap();
         server.serve(test_server());
         server.listen_on(listener).unwrap();
+
         let client = client(address, Duration::from_secs(20));
         let end = client.end(1);
-        wait_for("a reply", || end.call::<Echo>(&vec![1]) == Ok(vec![1]));
+        wait_for("a reply", || echoes(&end, 1));
 
         // The first call takes the only place for ever, so the second is rejected.
         end.call_then::<Hang>(&(), drop);
         assert_eq!(end.call::<Echo>(&vec![2]), Err(CallError::NoReply));
         assert_eq!(client.peers()[0].expired, 0);
     });
+}
+
+/// A text of numbered blocks, in which chunks in the wrong order would be noticed.
+fn numbered_text(bytes: usize) -> String {
+    const BLOCK_BYTES: usize = 1000;
+    const WIDTH: usize = 10;
+
+    let block = |number| format!("{number:WIDTH$}").repeat(BLOCK_BYTES / WIDTH);
+    (0..bytes / BLOCK_BYTES).map(block).collect()
 }
 
 /// Short calls finish while a long message is in flight, in both directions.
@@ -76,11 +87,8 @@ fn a_large_message_does_not_hold_up_short_ones() {
         let client = client(address, Duration::from_secs(20));
         let end = client.end(1);
 
-        let bytes = if labrt::is_simulated() { 3_000_000 } else { 100_000_000 };
-        // Numbered blocks of 1000 bytes, so that chunks in the wrong order would be noticed.
-        let large: String =
-            (0..bytes / 1000).map(|number| format!("{number:10}").repeat(100)).collect();
-
+        // Real sockets are so fast that only a huge message stays in flight for long enough.
+        let large = numbered_text(if labrt::is_simulated() { 3_000_000 } else { 100_000_000 });
         let (sender, large_outcome) = labrt::channel::bounded(1);
         let expected = large.clone();
         end.call_then::<EchoText>(&large, move |reply| {
@@ -119,6 +127,21 @@ fn an_unanswered_call_times_out() {
     });
 }
 
+/// Starts a new server 1 at `address`, once its predecessor has released the port.
+fn restart_server(address: SocketAddr) -> wire::Endpoint {
+    let members = [(1, address.to_string())].into();
+    let server = wire::Endpoint::start(wire::Options::new("test", 1, members)).unwrap();
+    server.serve(test_server());
+
+    let mut listener = None;
+    wait_for("the port", || {
+        listener = labrt::net::Listener::bind(&[address]).ok();
+        listener.is_some()
+    });
+    server.listen_on(listener.unwrap()).unwrap();
+    server
+}
+
 /// When the server is back, the client connects again. Calls in between fail with `NoReply`.
 #[test]
 fn a_lost_connection_is_reopened() {
@@ -141,16 +164,7 @@ fn a_lost_connection_is_reopened() {
         wait_for("the call to fail", || failures.load(Ordering::Relaxed) == 1);
         assert_eq!(end.call::<Echo>(&vec![2]), Err(CallError::NoReply));
 
-        // A new server takes over the address, once the old one has released the port.
-        let members = [(1, address.to_string())].into();
-        let second = wire::Endpoint::start(wire::Options::new("test", 1, members)).unwrap();
-        second.serve(test_server());
-        let mut listener = None;
-        wait_for("the port", || {
-            listener = labrt::net::Listener::bind(&[address]).ok();
-            listener.is_some()
-        });
-        second.listen_on(listener.unwrap()).unwrap();
-        wait_for("a reply", || end.call::<Echo>(&vec![3]) == Ok(vec![3]));
+        let _second = restart_server(address);
+        wait_for("a reply", || echoes(&end, 3));
     });
 }

@@ -4,10 +4,12 @@
 //! server sends about itself, and `judge` decides about those that it receives.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
+use labrt::net::Listener;
 use wire::{Endpoint, Introduction, Options, Verdict};
 
 use super::{is_answered, local_listener, on_sockets_and_simulated, test_server, wait_for};
@@ -32,11 +34,11 @@ impl Generation {
 }
 
 impl Introduction for Generation {
-    fn facts(&self, _: u32, _: Option<&str>) -> Vec<u8> {
+    fn facts(&self, _to: u32, _refusal: Option<&str>) -> Vec<u8> {
         vec![self.get()]
     }
 
-    fn judge(&self, from: u32, facts: &[u8], _: bool) -> Verdict {
+    fn judge(&self, from: u32, facts: &[u8], _is_connected: bool) -> Verdict {
         match facts[0].cmp(&self.get()) {
             std::cmp::Ordering::Equal => Verdict::Fits { address: None },
             std::cmp::Ordering::Less => Verdict::Refused(format!("server {from} is smaller")),
@@ -50,25 +52,38 @@ impl Introduction for Generation {
     }
 }
 
-/// Starts two servers with these handshakes. `None` stands for an older build that has none.
+/// The members at these addresses, with ids from 1.
+fn members_at(addresses: &[SocketAddr]) -> BTreeMap<u32, String> {
+    (1..).zip(addresses.iter().map(SocketAddr::to_string)).collect()
+}
+
+/// Starts server `id` of a cluster at `addresses`. Without a `handshake`, it is an older build.
+fn start_server(
+    id: u32,
+    addresses: &[SocketAddr],
+    listener: Listener,
+    handshake: Option<impl Introduction + 'static>,
+) -> Endpoint {
+    let options = Options::new("test", id, members_at(addresses));
+    let endpoint = match handshake {
+        Some(handshake) => Endpoint::introduced(options, Arc::new(handshake)).unwrap(),
+        None => Endpoint::start(options).unwrap(),
+    };
+    endpoint.serve(test_server());
+    endpoint.listen_on(listener).unwrap();
+    endpoint
+}
+
+/// Starts servers 1 and 2 with these handshakes.
 fn start_pair(generations: [Option<Generation>; 2]) -> [Endpoint; 2] {
     let (listener_1, address_1) = local_listener();
     let (listener_2, address_2) = local_listener();
-    let members = BTreeMap::from([(1, address_1.to_string()), (2, address_2.to_string())]);
+    let addresses = [address_1, address_2];
 
-    let start = |id, listener, generation: Option<Generation>| {
-        let options = Options::new("test", id, members.clone());
-        let endpoint = match generation {
-            Some(generation) => Endpoint::introduced(options, Arc::new(generation)),
-            None => Endpoint::start(options),
-        };
-        let endpoint = endpoint.unwrap();
-        endpoint.serve(test_server());
-        endpoint.listen_on(listener).unwrap();
-        endpoint
-    };
     let [generation_1, generation_2] = generations;
-    [start(1, listener_1, generation_1), start(2, listener_2, generation_2)]
+    let one = start_server(1, &addresses, listener_1, generation_1);
+    let two = start_server(2, &addresses, listener_2, generation_2);
+    [one, two]
 }
 
 #[test]
@@ -108,6 +123,14 @@ fn a_changed_handshake_is_checked_on_the_open_connection() {
     });
 }
 
+/// Starts a server that answers handshakes but no calls, as a real one does while it reads its log.
+fn start_without_serving(id: u32, addresses: &[SocketAddr], listener: Listener) -> Endpoint {
+    let options = Options::new("test", id, members_at(addresses));
+    let endpoint = Endpoint::introduced(options, Arc::new(Generation::new(5))).unwrap();
+    endpoint.listen_on(listener).unwrap();
+    endpoint
+}
+
 /// Before it serves its first request, a server waits for a handshake with each member in its log.
 /// Members that are added later do not pause it again. The new members in this test accept a
 /// connection, but stay silent for a second.
@@ -115,43 +138,37 @@ fn a_changed_handshake_is_checked_on_the_open_connection() {
 fn only_the_initial_members_delay_the_first_request() {
     on_sockets_and_simulated(|| {
         let began = labrt::now();
-        let ports = [(); 4].map(|()| local_listener());
-        let addresses = ports.each_ref().map(|(_, address)| address.to_string());
-        let [first, second, _silent_3, _silent_4] = ports.map(|(listener, _)| listener);
+        let (listener_1, address_1) = local_listener();
+        let (listener_2, address_2) = local_listener();
+        let (_silent_3, address_3) = local_listener();
+        let (_silent_4, address_4) = local_listener();
 
-        // Servers 1 and 2 start as the only members, and listen without serving yet.
-        let members =
-            |count| (1..).zip(addresses.iter().cloned()).take(count).collect::<BTreeMap<_, _>>();
-        let [one, two] = [(1, first), (2, second)].map(|(id, listener)| {
-            let options = Options::new("test", id, members(2));
-            let endpoint = Endpoint::introduced(options, Arc::new(Generation::new(5))).unwrap();
-            endpoint.listen_on(listener).unwrap();
-            endpoint
-        });
-
+        // Servers 1 and 2 start as the only members.
+        let one = start_without_serving(1, &[address_1, address_2], listener_1);
+        let two = start_without_serving(2, &[address_1, address_2], listener_2);
         wait_for("a connection to server 1", || two.peers()[0].connected);
         assert!(!is_answered(&two, 1), "server 1 has not opened its log yet");
 
         // Server 1 finds server 3 in its log, and serves only once the attempt to reach it is over.
-        one.set_members(&members(3));
+        one.set_members(&members_at(&[address_1, address_2, address_3]));
         one.serve(test_server());
         wait_for("an answer from server 1", || is_answered(&two, 1));
         assert!(began.elapsed() >= Duration::from_secs(1), "server 3 was not asked");
 
-        one.set_members(&members(4));
+        one.set_members(&members_at(&[address_1, address_2, address_3, address_4]));
         assert!(is_answered(&two, 1), "adding server 4 must not pause server 1");
     });
 }
 
 /// A handshake in which each server tells the other its address.
-struct Advertise(String);
+struct Advertise(SocketAddr);
 
 impl Introduction for Advertise {
-    fn facts(&self, _: u32, _: Option<&str>) -> Vec<u8> {
-        self.0.clone().into_bytes()
+    fn facts(&self, _to: u32, _refusal: Option<&str>) -> Vec<u8> {
+        self.0.to_string().into_bytes()
     }
 
-    fn judge(&self, _: u32, facts: &[u8], _: bool) -> Verdict {
+    fn judge(&self, _from: u32, facts: &[u8], _is_connected: bool) -> Verdict {
         Verdict::Fits { address: Some(String::from_utf8(facts.to_vec()).unwrap()) }
     }
 }
@@ -160,20 +177,12 @@ impl Introduction for Advertise {
 #[test]
 fn a_server_is_found_at_its_advertised_address() {
     on_sockets_and_simulated(|| {
-        let (first, address_1) = local_listener();
-        let (second, address_2) = local_listener();
-        let start = |id, listener, own: String, other: &str| {
-            let other_id = if id == 1 { 2 } else { 1 };
-            let members = BTreeMap::from([(id, own.clone()), (other_id, other.to_owned())]);
-            let options = Options::new("test", id, members);
-            let endpoint = Endpoint::introduced(options, Arc::new(Advertise(own))).unwrap();
-            endpoint.serve(test_server());
-            endpoint.listen_on(listener).unwrap();
-            endpoint
-        };
+        let (listener_1, address_1) = local_listener();
+        let (listener_2, address_2) = local_listener();
+        let outdated = "127.0.0.1:1".parse().unwrap();
 
-        let one = start(1, first, address_1.to_string(), "127.0.0.1:1");
-        let _two = start(2, second, address_2.to_string(), &address_1.to_string());
+        let one = start_server(1, &[address_1, outdated], listener_1, Some(Advertise(address_1)));
+        let _two = start_server(2, &[address_1, address_2], listener_2, Some(Advertise(address_2)));
         wait_for("an answer from server 2", || is_answered(&one, 2));
     });
 }

@@ -8,10 +8,14 @@ mod raw;
 
 mod calls;
 mod faults;
+mod flags;
 mod hellos;
 mod introductions;
+mod machines;
 mod members;
+mod resources;
 mod service;
+mod slow_handshakes;
 mod tls;
 
 use endpoints::{Echo, EchoText, Hang, client, local_listener, server, test_server, wait_for};
@@ -40,5 +44,10 @@ fn simulate(config: Config, body: impl FnOnce() + Send + 'static) -> sim::Report
 
 /// Makes one call to server `to`, and returns whether the right reply comes back.
 fn is_answered(from: &wire::Endpoint, to: u32) -> bool {
-    from.end(to).call::<Echo>(&vec![1]) == Ok(vec![1])
+    echoes(&from.end(to), 1)
+}
+
+/// Sends one `byte` through `end`, and returns whether it comes back.
+fn echoes(end: &labrpc::ClientEnd, byte: u8) -> bool {
+    end.call::<Echo>(&vec![byte]) == Ok(vec![byte])
 }

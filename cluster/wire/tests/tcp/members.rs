@@ -1,4 +1,7 @@
-//! Members that come, move and go while an endpoint runs.
+//! [`Endpoint::set_members`] adds, moves and removes a member while the endpoint runs.
+//!
+//! The test follows server 3 through all three changes, as server 1 sees them. One [`ClientEnd`]
+//! must stay usable throughout. The servers' `Echo` returns its argument, and `Hang` never answers.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,7 +11,9 @@ use labrpc::{CallError, ClientEnd};
 use labrt::oneshot;
 use wire::{Endpoint, Limits, Options};
 
-use super::{Echo, Hang, local_listener, on_sockets_and_simulated, server, test_server, wait_for};
+use super::{
+    Echo, Hang, echoes, local_listener, on_sockets_and_simulated, server, test_server, wait_for,
+};
 
 /// Makes `calls` calls that get no reply, each from the callback of the one before, and sends the
 /// result of the last.
@@ -33,6 +38,21 @@ fn start_server_3(address_1: SocketAddr) -> (Endpoint, String) {
     (endpoint, own_address.to_string())
 }
 
+/// Removes all members of `endpoint`, and checks that calls through `end` then fail without waiting
+/// for their deadline. The link runs the callbacks of failed calls while it closes, so a chain of
+/// calls also covers those that are made during that time.
+fn assert_removal_fails_calls(endpoint: &Endpoint, end: &ClientEnd) {
+    let (sender, last_reply) = oneshot::channel();
+    call_in_a_chain(end, 5, sender);
+    endpoint.set_members(&BTreeMap::new());
+
+    // The deadline is 2 s, but only the simulator is punctual enough for a limit below that.
+    let limit = Duration::from_secs(if labrt::is_simulated() { 1 } else { 20 });
+    let reply = last_reply.recv_timeout(limit);
+    assert!(matches!(reply, Ok(Err(CallError::NoReply))), "the call did not fail immediately");
+    assert_eq!(end.call::<Echo>(&vec![3]), Err(CallError::NoReply));
+}
+
 #[test]
 fn members_come_move_and_go() {
     on_sockets_and_simulated(|| {
@@ -47,27 +67,18 @@ fn members_come_move_and_go() {
             "server 3 is not a member yet"
         );
         one.set_members(&BTreeMap::from([(3, address_3)]));
-        let end = one.end(3);
-        wait_for("an answer from the new server", || end.call::<Echo>(&vec![1]) == Ok(vec![1]));
-        wait_for("an answer for the new server", || {
-            end_to_one.call::<Echo>(&vec![1]) == Ok(vec![1])
-        });
+        let end_to_three = one.end(3);
+        wait_for("an answer from the new server", || echoes(&end_to_three, 1));
+        wait_for("an answer for the new server", || echoes(&end_to_one, 1));
 
         // The same client end leads to the new address.
         let (moved, address_3) = start_server_3(address_1);
         one.set_members(&BTreeMap::from([(3, address_3)]));
         drop(three);
-        wait_for("an answer at the new address", || end.call::<Echo>(&vec![2]) == Ok(vec![2]));
+        wait_for("an answer at the new address", || echoes(&end_to_three, 2));
 
-        // Calls to a former member fail without waiting for their deadline. The link runs the
-        // callbacks while it closes, so the later calls of the chain are made during that time.
-        let (sender, ended) = oneshot::channel();
-        call_in_a_chain(&end, 5, sender);
-        one.set_members(&BTreeMap::new());
-        let limit = Duration::from_secs(if labrt::is_simulated() { 1 } else { 20 });
-        let reply = ended.recv_timeout(limit);
-        assert!(matches!(reply, Ok(Err(CallError::NoReply))), "the call did not fail immediately");
-        assert_eq!(end.call::<Echo>(&vec![3]), Err(CallError::NoReply));
+        // A former member cannot be called, although it still runs.
+        assert_removal_fails_calls(&one, &end_to_three);
         assert!(one.peers().is_empty());
         drop(moved);
     });

@@ -40,23 +40,30 @@ impl Member {
     }
 }
 
+/// Starts three servers on free ports. Returns them, and their addresses by id.
+fn start_cluster() -> (Vec<Member>, BTreeMap<u32, String>) {
+    // Each server must know all addresses when it starts, so the ports are opened first.
+    let mut listeners = BTreeMap::new();
+    let mut addresses = BTreeMap::new();
+    for id in 1..=3 {
+        let (listener, address) = local_listener();
+        listeners.insert(id, listener);
+        addresses.insert(id, address.to_string());
+    }
+
+    let servers =
+        listeners.into_iter().map(|(id, listener)| Member::start(id, listener, &addresses));
+    (servers.collect(), addresses)
+}
+
 #[test]
 fn kvraft_runs_unchanged_and_survives_its_leader() {
     on_sockets_and_simulated(|| {
-        let mut listeners = BTreeMap::new();
-        let mut members = BTreeMap::new();
-        for id in 1..=3 {
-            let (listener, address) = local_listener();
-            listeners.insert(id, listener);
-            members.insert(id, address.to_string());
-        }
-        let mut servers = Vec::new();
-        for (id, listener) in listeners {
-            servers.push(Member::start(id, listener, &members));
-        }
-
-        let client = Endpoint::start(Options::new("kv", CLIENT, members)).unwrap();
+        let (mut servers, addresses) = start_cluster();
+        let client = Endpoint::start(Options::new("kv", CLIENT, addresses)).unwrap();
         let clerk = Clerk::new(client.ends()).unwrap();
+
+        // Each Put raises the key's version by one, so the value "99" ends up with version 100.
         for number in 0..100 {
             clerk.put("key", &number.to_string(), Version::new(number)).unwrap();
         }

@@ -1,4 +1,7 @@
-//! Connections with certificates: accepted ones, and rejected ones with the reason.
+//! With TLS, both sides of a connection check the other's certificate.
+//!
+//! It must be signed by the cluster's authority and must not have expired. Server N also needs the
+//! name `server-N`, whereas a client may have any name. A rejected caller must learn the reason.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -78,9 +81,9 @@ fn options(me: u32, address: SocketAddr) -> Options {
     Options::new("test", me, members)
 }
 
-/// Calls server 1 as server `me`. The call must be rejected for this reason.
-fn assert_refused(address: SocketAddr, me: u32, tls: Option<Tls>, reason: &str) {
-    let caller = Endpoint::start(Options { tls, ..options(me, address) }).unwrap();
+/// Connects to server 1 as server 2, with the certificate in `tls`. That must fail for `reason`.
+fn assert_refused(address: SocketAddr, tls: Option<Tls>, reason: &str) {
+    let caller = Endpoint::start(Options { tls, ..options(2, address) }).unwrap();
     let mut problem = None;
     wait_for("a refusal", || {
         problem = caller.peers()[0].problem.clone();
@@ -119,16 +122,16 @@ fn a_false_certificate_is_refused_by_name() {
     let (server, address) = server(Some(authority.issue("server-1")));
 
     let name = "the certificate does not have the name server-2";
-    assert_refused(address, 2, Some(authority.issue("server-3")), name);
-    assert_refused(address, 2, Some(authority.issue("client")), name);
+    assert_refused(address, Some(authority.issue("server-3")), name);
+    assert_refused(address, Some(authority.issue("client")), name);
 
     let expired = authority.certify("server-2", PAST, &authority);
-    assert_refused(address, 2, Some(expired), "CertificateExpired");
+    assert_refused(address, Some(expired), "CertificateExpired");
 
     let unknown = foreign.certify("server-2", FAR_FUTURE, &authority);
-    assert_refused(address, 2, Some(unknown), "UnknownCA");
+    assert_refused(address, Some(unknown), "UnknownCA");
 
-    assert_refused(address, 2, None, "accepts TLS only, and this is plain text");
+    assert_refused(address, None, "accepts TLS only, and this is plain text");
     wait_for("all connections to close", || server.incoming_connections() == 0);
 }
 
@@ -140,11 +143,11 @@ fn a_server_with_the_wrong_certificate_is_not_called() {
     let caller = || Some(authority.issue("server-2"));
 
     let (_wrong, address) = server(Some(authority.issue("server-3")));
-    assert_refused(address, 2, caller(), "not valid for name \"server-1\"");
+    assert_refused(address, caller(), "not valid for name \"server-1\"");
 
     let (_unknown, address) = server(Some(foreign.certify("server-1", FAR_FUTURE, &authority)));
-    assert_refused(address, 2, caller(), "UnknownIssuer");
+    assert_refused(address, caller(), "UnknownIssuer");
 
     let (_plain, address) = server(None);
-    assert_refused(address, 2, caller(), "no connection with TLS");
+    assert_refused(address, caller(), "no connection with TLS");
 }
