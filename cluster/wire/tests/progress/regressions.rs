@@ -48,8 +48,6 @@ fn a_batch_of_large_values_does_not_outlast_the_timeout() {
     lab_test!(options(), body);
 }
 
-/// The clients give up after 1.3 s, so a request cannot afford to wait for nearly a timeout in
-/// the queue, and then again in the log.
 #[test]
 fn the_waits_in_queue_and_log_together_do_not_outlast_a_short_deadline() {
     let body = run_with::<Kvraft>(|environment| {
@@ -65,7 +63,6 @@ fn the_waits_in_queue_and_log_together_do_not_outlast_a_short_deadline() {
     lab_test!(options(), body);
 }
 
-/// A link carries about 16 values during one slow sync, so at least as many must be in flight.
 #[test]
 fn a_pipeline_gets_deep_enough_for_the_disks() {
     let body = run_with::<Kvraft>(|environment| {
@@ -79,7 +76,8 @@ fn a_pipeline_gets_deep_enough_for_the_disks() {
     lab_test!(options(), body);
 }
 
-/// Most requests are reads, which wait for a long round trip without occupying the state machine.
+/// Over a long link, earlier reads used up a read's allowance while it waited for the leader's
+/// confirmation, so most reads were refused.
 #[test]
 fn reads_are_not_refused_while_the_machine_is_idle() {
     let body = run_with::<Costly>(|environment| {
@@ -128,7 +126,6 @@ fn pipelined_requests_do_not_swap_places() {
     lab_test!(options(), body);
 }
 
-/// Slow syncs and occasional heavy requests make replies late, so that clerks have to retry.
 #[test]
 fn clerks_wait_for_the_reply_to_their_retry() {
     let body = run_with::<Costly>(|environment| {
