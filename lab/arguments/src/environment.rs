@@ -4,16 +4,19 @@
 //! WSL sets `NAME` to the name of the host. So only the listed variables are read, and a value is
 //! ignored if it cannot be meant for us. The Makefile does the same for `PROFILE`, which scripts
 //! read as well.
+//!
+//! A *rule* is a target of the Makefile, such as `sweep`. As in make itself, each list in this file
+//! is a string of words that are separated by spaces.
 
 use std::process::Command;
 
 use crate::Variable;
 
-/// The variables of every rule that is not in [`RULES`], such as `test-4c`.
-const TESTS: &str = "TEST SEED SEEDS BACKEND PROFILE VERBOSE";
+/// The variables of every rule that is not in [`VARIABLES_BY_RULE`], such as `test-4c`.
+const TEST_VARIABLES: &str = "TEST SEED SEEDS BACKEND PROFILE VERBOSE";
 
-/// Rules of the Makefile, and the variables that they take. All lists are separated by spaces.
-const RULES: [(&str, &str); 18] = [
+/// Each row has a list of rules, and the list of variables that these rules take.
+const VARIABLES_BY_RULE: [(&str, &str); 18] = [
     ("mr kvsrv1 lock1 raft1 rsm1 kvraft1 shardkv", "RUN TEST SEED SEEDS BACKEND PROFILE VERBOSE"),
     ("test-solutions", "LAB TEST SEED SEEDS BACKEND PROFILE VERBOSE"),
     ("sweep", "LAB TEST PROFILE SEEDS FIRST SEED BACKEND JOBS MINUTES JSON PART FOLDER PARTS"),
@@ -23,7 +26,7 @@ const RULES: [(&str, &str); 18] = [
     ("log", "LAB TEST PROFILE SEED FILE NODES WIDTH TOPICS FROM TO"),
     ("determinism", "LAB TEST PROFILE SEEDS FIRST SEED JOBS OTHER_PROFILE"),
     ("play", "LAB TEST PROFILE PORT BUG"),
-    ("explore", EXPLORE),
+    ("explore", EXPLORE_VARIABLES),
     ("experiment", "NAME"),
     ("new-service", "NAME TIMED"),
     ("handout", "OUT TRACK LABS SOLVED"),
@@ -34,21 +37,24 @@ const RULES: [(&str, &str); 18] = [
     ("bench-labs", "LAB PROFILE INSTRUCTIONS RECORD"),
 ];
 
-const EXPLORE: &str = "SERVERS ELECTIONS COMMANDS CRASHES SNAPSHOTS HEARTBEATS CHANGES LEARNERS \
-    TRANSFERS EMPTIED STATES RULES";
+/// The variables of `make explore`.
+const EXPLORE_VARIABLES: &str = "SERVERS ELECTIONS COMMANDS CRASHES SNAPSHOTS HEARTBEATS CHANGES \
+    LEARNERS TRANSFERS EMPTIED STATES RULES";
 
-/// The variables that only the Makefile's other commands take.
-const OTHERS: &str = "ADAPTER CLIENTS EDITION SECONDS SUBMISSION";
+/// Variables of the Makefile's remaining commands. They are never read here, but knowing them lets
+/// [`is_option`] tell a misplaced option from an unrelated variable.
+const OTHER_VARIABLES: &str = "ADAPTER CLIENTS EDITION SECONDS SUBMISSION";
 
 /// Apart from those of `make explore`, these variables are numbers.
-const NUMBERS: &str = "FIRST JOBS MINUTES PORT PARTS CPU WIDTH";
+const NUMERIC_VARIABLES: &str = "FIRST JOBS MINUTES PORT PARTS CPU WIDTH";
 
 fn is_listed(list: &str, name: &str) -> bool {
     list.split(' ').any(|word| word == name)
 }
 
 fn variables_of(rule: &str) -> &'static str {
-    RULES.iter().find(|(rules, _)| is_listed(rules, rule)).map_or(TESTS, |(_, variables)| variables)
+    let row = VARIABLES_BY_RULE.iter().find(|(rules, _)| is_listed(rules, rule));
+    row.map_or(TEST_VARIABLES, |(_, variables)| variables)
 }
 
 /// Whether a rule takes this variable from the environment.
@@ -58,43 +64,48 @@ pub(crate) fn rule_takes(rule: &str, name: &str) -> bool {
 
 /// Whether any rule takes this variable.
 pub(crate) fn is_option(name: &str) -> bool {
-    is_listed(OTHERS, name) || RULES.iter().any(|(_, variables)| is_listed(variables, name))
+    is_listed(OTHER_VARIABLES, name)
+        || VARIABLES_BY_RULE.iter().any(|(_, variables)| is_listed(variables, name))
 }
 
 /// The variables that the environment has for a rule.
 pub(crate) fn read(rule: &str) -> impl Iterator<Item = Variable> {
-    read_listed(variables_of(rule))
+    variables_of(rule).split(' ').filter_map(read_variable)
 }
 
-/// The variables in the environment that would select other runs.
+/// The variables in the environment that select which tests run and how. A command that was started
+/// without make warns that it ignores them.
 pub(crate) fn read_selection() -> impl Iterator<Item = Variable> {
-    read_listed("TEST SEED SEEDS BACKEND")
+    ["TEST", "SEED", "SEEDS", "BACKEND"].into_iter().filter_map(read_variable)
 }
 
-fn read_listed(names: &str) -> impl Iterator<Item = Variable> {
-    names.split(' ').filter_map(|name| {
-        let value =
-            std::env::var(name).ok().filter(|value| !value.is_empty() && is_ours(name, value))?;
-        Some(Variable { name: name.to_owned(), value })
-    })
+/// Reads one variable, unless it is unset, empty, or meant for another program.
+fn read_variable(name: &str) -> Option<Variable> {
+    let value = std::env::var(name).ok()?;
+    if value.is_empty() || !is_plausible(name, &value) {
+        return None;
+    }
+    Some(Variable { name: name.to_owned(), value })
 }
 
 /// Whether this value can be meant for us, unlike `JOBS=max` or `TEST=true` of some other tool.
-fn is_ours(name: &str, value: &str) -> bool {
+fn is_plausible(name: &str, value: &str) -> bool {
     match name {
-        "BACKEND" => is_listed("sim threads", value),
-        "TEST" => !is_listed("0 1 true false yes no", value),
+        "BACKEND" => matches!(value, "sim" | "threads"),
+        "TEST" => !matches!(value, "0" | "1" | "true" | "false" | "yes" | "no"),
         "VERBOSE" => value == "yes",
-        "NAME" => {
-            let host = Command::new("uname").arg("-n").output();
-            !host.is_ok_and(|host| host.stdout.trim_ascii() == value.as_bytes())
-        }
-
-        // This is the only variable of `make explore` that is not a number.
-        "RULES" => true,
-        _ if is_listed(NUMBERS, name) || is_listed(EXPLORE, name) => {
-            value.chars().all(|c| c.is_ascii_digit() || c == '.')
-        }
+        "NAME" => !is_host_name(value),
+        _ if is_numeric(name) => value.chars().all(|c| c.is_ascii_digit() || c == '.'),
         _ => true,
     }
+}
+
+/// Whether a variable takes a number, as all of `make explore` do except for `RULES`.
+fn is_numeric(name: &str) -> bool {
+    is_listed(NUMERIC_VARIABLES, name) || (is_listed(EXPLORE_VARIABLES, name) && name != "RULES")
+}
+
+fn is_host_name(value: &str) -> bool {
+    let output = Command::new("uname").arg("-n").output();
+    output.is_ok_and(|output| output.stdout.trim_ascii() == value.as_bytes())
 }

@@ -53,7 +53,10 @@ pub fn translate(program: &Command, mut arguments: Vec<OsString>) -> Result<Vec<
         return Ok(arguments);
     }
 
-    // Take the command line apart. Only the program and the subcommand stay in `arguments`.
+    // Take the command line apart from its end, so that only the head stays in `arguments`:
+    //
+    //   lab test   4c SEEDS=20   --make test-4c …
+    //   └ head ┘   └── tail ─┘   └ make_arguments ┘
     let make_start = arguments.iter().position(|argument| argument == "--make");
     let make_arguments = make_start.map(|start| arguments.split_off(start));
     let head_length = if subcommand.is_some() { 2 } else { 1 };
@@ -76,8 +79,8 @@ pub fn translate(program: &Command, mut arguments: Vec<OsString>) -> Result<Vec<
     Ok(arguments)
 }
 
-/// Only make takes options from the environment. Whoever is used to `SEED=17 make test-4c` could
-/// otherwise see a pass under another seed, and take it for a fix.
+/// Warns that `SEED=17 lab test 4c` ignores the seed, although `SEED=17 make test-4c` uses it.
+/// Without the warning, a user could see a pass under another seed, and take it for a fix.
 fn warn_of_environment(command: &Command, arguments: &[OsString]) {
     let given: Vec<&Arg> = arguments
         .iter()
@@ -106,15 +109,15 @@ fn extract_variables(
 ) -> (Vec<OsString>, Vec<Variable>) {
     let mut ordinary_arguments = Vec::new();
     let mut variables = Vec::new();
-    let mut is_value = false;
+    let mut is_option_value = false;
     for argument in arguments {
         let text = argument.to_str().unwrap_or_default();
-        let variable =
-            if is_value || Path::new(text).exists() { None } else { Variable::parse(text) };
+        let may_be_variable = !is_option_value && !Path::new(text).exists();
+        let variable = if may_be_variable { Variable::parse(text) } else { None };
 
         // After an option such as `--file`, the next argument is its value.
         let option = text.strip_prefix("--").and_then(|long| find_option(command, long));
-        is_value = option.is_some_and(|option| option.get_action().takes_values());
+        is_option_value = option.is_some_and(|option| option.get_action().takes_values());
         match variable {
             Some(variable) if variable.value.is_empty() => {}
             Some(variable) => variables.push(variable),
@@ -124,7 +127,7 @@ fn extract_variables(
     (ordinary_arguments, variables)
 }
 
-/// `SEEDS=20`. As in make, a variable with an empty value counts as not given.
+/// An argument such as `SEEDS=20`. As in make, a variable with an empty value counts as not given.
 #[derive(Clone)]
 struct Variable {
     name: String,
@@ -132,6 +135,7 @@ struct Variable {
 }
 
 impl Variable {
+    /// Also accepts a name in lower case, so that an error message can suggest the right spelling.
     fn parse(text: &str) -> Option<Variable> {
         let (name, value) = text.split_once('=')?;
         let is_name = name.starts_with(|c: char| c.is_ascii_alphabetic())
@@ -139,31 +143,35 @@ impl Variable {
         is_name.then(|| Variable { name: name.to_owned(), value: value.to_owned() })
     }
 
-    /// The option for which it stands, if `command` has one.
+    /// The option of `command` for which this variable stands. Its name must be in capitals.
     fn option<'a>(&self, command: &'a Command) -> Option<&'a Arg> {
         let long = self.name.to_lowercase().replace('_', "-");
         if self.name == capitals(&long) { find_option(command, &long) } else { None }
     }
 
-    /// The argument for clap; `None` for a flag that it turns off.
+    /// The argument that sets `option`: `--seeds=20`, `--verbose`, or the bare value if the option
+    /// is positional. A flag that is turned off, as by `VERBOSE=no`, needs no argument.
     fn as_argument(&self, option: &Arg) -> Option<OsString> {
-        let mut argument = match option.get_long() {
-            Some(long) if !option.get_action().takes_values() => {
-                return if self.is_off() { None } else { Some(format!("--{long}").into()) };
-            }
-            Some(long) => OsString::from(format!("--{long}=")),
-            None => OsString::new(),
+        let Some(long) = option.get_long() else {
+            return Some(self.expanded_value());
         };
+        if !option.get_action().takes_values() {
+            return if self.is_off() { None } else { Some(format!("--{long}").into()) };
+        }
 
-        // zsh leaves the `~` of `OUT=~/labs` as it is.
+        let mut argument = OsString::from(format!("--{long}="));
+        argument.push(self.expanded_value());
+        Some(argument)
+    }
+
+    /// The value with the home directory in place of `~`, which zsh leaves alone in `OUT=~/labs`.
+    fn expanded_value(&self) -> OsString {
         if let Some(path) = self.value.strip_prefix("~/")
             && let Some(home) = std::env::home_dir()
         {
-            argument.push(home.join(path));
-        } else {
-            argument.push(&self.value);
+            return home.join(path).into();
         }
-        Some(argument)
+        OsString::from(&self.value)
     }
 
     fn is_off(&self) -> bool {

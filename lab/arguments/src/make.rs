@@ -1,4 +1,4 @@
-//! The variables of a command that the Makefile has started.
+//! Decides which variables, such as `JOBS=2`, apply to a command that the Makefile has started.
 //!
 //! `make determinism 4c JOBS=2` runs:
 //!
@@ -6,6 +6,9 @@
 //!   lab determinism LAB=3a-4c SEEDS=3 --make determinism 'determinism 4c' 4c JOBS=2
 //!                   └─── defaults ──┘        └─ rule ──┘ └─ all goals ──┘ └ typed ┘
 //! ```
+//!
+//! The *goals* are the targets on make's command line, and the *rule* is the target whose recipe is
+//! running. `4c` names a *part* of the labs, and is short for `LAB=4c`.
 //!
 //! What the user has typed overrides the [environment](crate::environment), which overrides the
 //! recipe's defaults. Make accepts any variable, so mistakes are found here. One is refused only if
@@ -23,7 +26,7 @@ use crate::{Variable, capitals, environment, list_variables};
 const PROGRAM_PREFIXES: [&str; 8] =
     ["LAB_", "RUST", "CARGO", "CLUSTER_", "KVD_", "PORCUPINE_", "UPDATE_GOLDENFILES", "NO_COLOR"];
 
-/// Without these, a command still does what was meant.
+/// A command that ignores one of these variables still does what the user has meant.
 const HARMLESS: [&str; 4] = ["JOBS", "PROFILE", "VERBOSE", "EXPECT"];
 
 /// Why make runs a rule.
@@ -67,58 +70,84 @@ struct Rule<'a> {
     part: Option<&'a str>,
 }
 
-/// The variables that apply, at most one for each option. `words` and `defaults` are the recipe's
-/// own arguments, and `make_arguments` are those after `--make`.
+/// How the user has called make, according to the arguments after `--make`.
+struct Invocation<'a> {
+    rule_name: &'a str,
+    /// Without the `parts`, which make takes for goals too.
+    goals: Vec<&'a str>,
+    /// The typed words without `=`.
+    parts: Vec<&'a str>,
+    /// The typed variables, except for those with an empty value.
+    typed: Vec<Variable>,
+}
+
+impl Invocation<'_> {
+    fn parse(arguments: &[OsString]) -> Result<Invocation<'_>, String> {
+        let words: Option<Vec<&str>> = arguments.iter().map(|word| word.to_str()).collect();
+        let words = words.ok_or("the variables of make must be valid UTF-8")?;
+        let [rule_name, all_goals, typed_words @ ..] = &words[..] else {
+            return Err("--make is only for the Makefile".to_owned());
+        };
+
+        let (assignments, parts): (Vec<&str>, Vec<&str>) =
+            typed_words.iter().partition(|word| word.contains('='));
+        let goals = all_goals.split_whitespace().filter(|goal| !parts.contains(goal)).collect();
+        let variables = assignments.into_iter().filter_map(Variable::parse);
+        let typed = variables.filter(|variable| !variable.value.is_empty()).collect();
+        Ok(Invocation { rule_name, goals, parts, typed })
+    }
+
+    /// The variable that the parts stand for: `make test 4b 4c` means `make test LAB=4b,4c`.
+    fn parts_as_variable(&self, rule: &Rule<'_>) -> Result<Option<Variable>, String> {
+        let lab = Variable { name: "LAB".to_owned(), value: self.parts.join(",") };
+        if self.parts.is_empty() || !rule.has_option_for(&lab) {
+            return Ok(None);
+        }
+        if let Some(other) = self.typed.iter().find(|given| given.name == lab.name) {
+            return Err(format!("{} and {other} both name a part: leave one out", lab.value));
+        }
+        Ok(Some(lab))
+    }
+}
+
+/// The variables that apply, at most one for each option. `recipe_arguments` and `defaults` come
+/// before `--make`, and `make_arguments` after it.
 pub(crate) fn variables(
     command: &Command,
-    words: &[OsString],
+    recipe_arguments: &[OsString],
     defaults: Vec<Variable>,
     make_arguments: &[OsString],
 ) -> Result<Vec<Variable>, String> {
-    let make_arguments: Option<Vec<&str>> =
-        make_arguments.iter().map(|word| word.to_str()).collect();
-    let make_arguments = make_arguments.ok_or("the variables of make must be valid UTF-8")?;
-    let [name, goals, typed @ ..] = &make_arguments[..] else {
-        return Err("--make is only for the Makefile".to_owned());
+    let invocation = Invocation::parse(make_arguments)?;
+    let first_argument = recipe_arguments.first().and_then(|word| word.to_str());
+    let rule = Rule {
+        name: invocation.rule_name,
+        command,
+        reason: Reason::of(invocation.rule_name, &invocation.goals),
+        part: first_argument.filter(|word| !word.starts_with('-')),
     };
 
-    // A typed word without `=` is a part, which make lists among its goals too.
-    let (typed, parts): (Vec<&str>, Vec<&str>) = typed.iter().partition(|word| word.contains('='));
-    let goals: Vec<&str> = goals.split_whitespace().filter(|goal| !parts.contains(goal)).collect();
-    let reason = Reason::of(name, &goals);
-    let part = words.first().and_then(|word| word.to_str()).filter(|word| !word.starts_with('-'));
-    let rule = Rule { name, command, reason, part };
-
-    // A later choice replaces an earlier one of the same name.
-    let mut chosen = BTreeMap::new();
-    let mut choose = |variable: Variable| chosen.insert(variable.name.clone(), variable);
-    for variable in defaults.into_iter().chain(environment::read(name)) {
-        choose(variable);
-    }
-
-    let mut typed: Vec<Variable> = typed.into_iter().filter_map(Variable::parse).collect();
-    typed.retain(|variable| !variable.value.is_empty());
-    for variable in &typed {
+    // Collect the variables in the order of rising precedence.
+    let mut candidates = defaults;
+    candidates.extend(environment::read(rule.name));
+    for variable in &invocation.typed {
         if rule.takes(variable) {
-            choose(variable.clone());
+            candidates.push(variable.clone());
         } else {
             rule.reject(variable)?;
         }
     }
+    candidates.extend(invocation.parts_as_variable(&rule)?);
 
-    // `make test 4b 4c` means `make test LAB=4b,4c`.
-    let lab = Variable { name: "LAB".to_owned(), value: parts.join(",") };
-    if !parts.is_empty() && lab.option(command).is_some_and(|option| rule.leaves_to_user(option)) {
-        if let Some(other) = typed.iter().find(|given| given.name == lab.name) {
-            return Err(format!("{} and {other} both name a part: leave one out", lab.value));
-        }
-        choose(lab);
+    let mut chosen = BTreeMap::new();
+    for variable in candidates {
+        chosen.insert(variable.name.clone(), variable);
     }
-    Ok(without_aliases(command, &chosen, &typed))
+    Ok(without_aliases(command, &chosen, &invocation.typed))
 }
 
-/// Leaves out each variable that is only an alias of another one, as `SEED` is of a sweep's
-/// `FIRST`.
+/// If an option is set under both its main name and an alias, keeps only the main name. For
+/// example, `SEED` is an alias of `FIRST` in `make sweep`. Warns if the user has typed the alias.
 fn without_aliases(
     command: &Command,
     chosen: &BTreeMap<String, Variable>,
@@ -126,13 +155,13 @@ fn without_aliases(
 ) -> Vec<Variable> {
     let mut kept = Vec::new();
     for variable in chosen.values() {
-        let long = variable.option(command).and_then(Arg::get_long).map(capitals);
-        match long.filter(|long| *long != variable.name && chosen.contains_key(long)) {
-            Some(long) if typed.iter().any(|given| given.name == variable.name) => {
-                eprintln!("warning: {variable} has no effect together with {long}");
-            }
-            Some(_) => {}
-            None => kept.push(variable.clone()),
+        let long = variable.option(command).and_then(Arg::get_long);
+        let main_name = long.map_or_else(|| variable.name.clone(), capitals);
+        let is_overridden = main_name != variable.name && chosen.contains_key(&main_name);
+        if !is_overridden {
+            kept.push(variable.clone());
+        } else if typed.iter().any(|given| given.name == variable.name) {
+            eprintln!("warning: {variable} has no effect together with {main_name}");
         }
     }
     kept
@@ -144,10 +173,17 @@ impl Rule<'_> {
         self.part.is_none() || option.get_long() != Some("lab")
     }
 
+    /// Whether the variable stands for an option that the user may set.
+    fn has_option_for(&self, variable: &Variable) -> bool {
+        variable.option(self.command).is_some_and(|option| self.leaves_to_user(option))
+    }
+
+    /// Whether a variable from make's command line applies to this rule.
+    ///
     /// The variables of a calling make are trusted no more than those of the environment. For
     /// example, its `LAB` must not reduce `make test` to one part.
     fn takes(&self, variable: &Variable) -> bool {
-        variable.option(self.command).is_some_and(|option| self.leaves_to_user(option))
+        self.has_option_for(variable)
             && (self.reason != Reason::Called || environment::rule_takes(self.name, &variable.name))
     }
 
@@ -165,19 +201,19 @@ impl Rule<'_> {
         }
     }
 
+    /// Explains why the rule does not take a variable, and decides how serious that is.
     fn objection_to(&self, variable: &Variable) -> Objection {
         let name = &variable.name;
         let accepted = list_variables(self.command, |option| self.leaves_to_user(option));
         let takes = format!("`make {}` takes {accepted}", self.name);
 
-        let option = variable.option(self.command);
-        if option.is_some_and(|option| self.leaves_to_user(option)) {
+        if self.has_option_for(variable) {
             Objection::Remark(format!(
                 "{variable} has no effect, because it may belong to the caller"
             ))
         } else if self.is_harmless(variable) {
             Objection::Remark(format!("{variable} has no effect: {takes}"))
-        } else if option.is_some() || environment::is_option(name) {
+        } else if variable.option(self.command).is_some() || environment::is_option(name) {
             Objection::Mistake(format!("{variable} does not apply: {takes}"))
         } else if let Some(misspelling) = variable.misspelling(self.command) {
             Objection::Mistake(misspelling)

@@ -1,3 +1,6 @@
+//! Runs a cargo build behind a one-line progress display ([`build`]), and finds the executable that
+//! it has made ([`program`]). Both search cargo's JSON messages as plain text.
+//!
 //! Deprecated: cargo shows the progress of builds itself, and nothing in this workspace uses this
 //! crate. It stays for programs of earlier releases.
 #![doc(hidden)] // internal: not part of the API reference, and new items are not promised
@@ -15,12 +18,22 @@ use std::time::{Duration, Instant};
 /// Moves the cursor to the start of its line, and erases that line.
 const CLEAR_LINE: &str = "\r\x1b[K";
 
+/// Precedes the path of a program in cargo's messages.
+const EXECUTABLE: &str = r#""executable":""#;
+
+/// Occurs in cargo's message about a crate that it had to compile. The others are called fresh.
+const COMPILED: &str = r#""fresh":false"#;
+
+/// The text of a status line, which is shared with the thread that redraws it.
+type SharedText = Arc<Mutex<String>>;
+
 /// A status line that counts the seconds, so that nobody wonders whether a command still works. It
 /// disappears when this value is dropped. Without a terminal, or by `default`, nothing is shown.
 #[derive(Default)]
-pub struct Ticking(Option<Arc<Mutex<String>>>);
+pub struct Ticking(Option<SharedText>);
 
 impl Ticking {
+    /// Starts an empty status line on stderr, if that is a terminal.
     #[must_use]
     pub fn start() -> Ticking {
         if !io::stderr().is_terminal() {
@@ -32,6 +45,10 @@ impl Ticking {
         let started = Instant::now();
         thread::spawn(move || redraw_each_second(&weak_text, started));
         Ticking(Some(text))
+    }
+
+    fn is_visible(&self) -> bool {
+        self.0.is_some()
     }
 
     /// Replaces the text of the line. The cursor returns to its start, where other output begins.
@@ -51,9 +68,9 @@ impl Drop for Ticking {
 }
 
 /// Shows the text with the elapsed time, until its [`Ticking`] is dropped.
-fn redraw_each_second(text: &Weak<Mutex<String>>, started: Instant) {
-    while let Some(text) = text.upgrade() {
-        let text = text.lock().unwrap_or_else(PoisonError::into_inner);
+fn redraw_each_second(weak_text: &Weak<Mutex<String>>, started: Instant) {
+    while let Some(shared_text) = weak_text.upgrade() {
+        let text = shared_text.lock().unwrap_or_else(PoisonError::into_inner);
         if !text.is_empty() {
             eprint!("{CLEAR_LINE}{text}, {} s\r", started.elapsed().as_secs());
         }
@@ -71,43 +88,38 @@ fn redraw_each_second(text: &Weak<Mutex<String>>, started: Instant) {
 /// # Errors
 /// If cargo cannot be started.
 pub fn build(command: &mut Command, what: &str) -> io::Result<(Vec<u8>, bool)> {
-    let line = Ticking::start();
-    line.show(&format!("building {what}"));
+    let status = Ticking::start();
+    status.show(&format!("building {what}"));
     let mut child = command.stdout(Stdio::piped()).spawn()?;
 
     let mut messages = Vec::new();
     let mut built = 0_u32;
     let mut output = BufReader::new(child.stdout.take().expect("it is piped"));
-    loop {
-        let start = messages.len();
-        if output.read_until(b'\n', &mut messages)? == 0 {
-            break;
-        }
-
-        // Cargo calls a crate fresh if it did not have to compile it.
-        if String::from_utf8_lossy(&messages[start..]).contains("\"fresh\":false") {
+    let mut message = Vec::new();
+    while output.read_until(b'\n', &mut message)? > 0 {
+        if String::from_utf8_lossy(&message).contains(COMPILED) {
             built += 1;
-            line.show(&format!("building {what}: crate {built}"));
-            if built == 1 && line.0.is_none() {
+            status.show(&format!("building {what}: crate {built}"));
+            if built == 1 && !status.is_visible() {
                 eprintln!("building {what}");
             }
         }
+        messages.append(&mut message);
     }
     Ok((messages, child.wait()?.success()))
 }
 
-/// The program that a build has made, from its messages.
+/// The path of the executable `name`, according to the messages that [`build`] has returned.
 #[must_use]
 pub fn program(messages: &[u8], name: &str) -> Option<String> {
     let text = String::from_utf8_lossy(messages);
-    let name = format!("\"name\":\"{name}\"");
-    let line = text.lines().rfind(|line| line.contains(&name) && line.contains(EXECUTABLE))?;
+    let name_field = format!(r#""name":"{name}""#);
+    let line =
+        text.lines().rfind(|line| line.contains(&name_field) && line.contains(EXECUTABLE))?;
     let path = line.split(EXECUTABLE).nth(1)?.split('"').next()?;
-    Some(path.replace("\\\\", "\\"))
+    // JSON doubles the backslashes of a Windows path.
+    Some(path.replace(r"\\", r"\"))
 }
-
-/// The start of a path in cargo's messages.
-const EXECUTABLE: &str = "\"executable\":\"";
 
 #[cfg(test)]
 mod tests {
