@@ -21,7 +21,7 @@ fn append(person: &Person, text: &str) -> String {
 #[test]
 fn append_twice() {
     play(Service::Append, |stage, alice, bob| {
-        stage.begin();
+        stage.make_s0_leader();
         let caller = alice.clone();
         stage.say_when(0, |stage| {
             let text = "Alice appends a to x. S0 executes that, but the reply is lost";

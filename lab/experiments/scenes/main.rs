@@ -9,7 +9,10 @@
 //! functions in `hooks/`. `make experiment` compiles it in its copy of them.
 
 mod classic;
+mod elections;
+mod faults;
 mod logs;
+mod narration;
 mod person;
 mod raft;
 mod readme;

@@ -1,5 +1,9 @@
-//! Alice and Bob. They call the service through the clerks of the model solutions, and each call
-//! becomes a step of the story. Answers are text, such as `OK`, `a` or `ErrVersion`.
+//! Alice and Bob, the clients in a scripted run of a cluster.
+//!
+//! They call the service through its *clerk*, the client library that retries until it finds the
+//! leader. Most calls add a *step* to the run's story: a sentence such as "Bob gets x from S1, and
+//! reads a", which a web page marks on that person's *lane* of a timeline. Because answers end up
+//! in such sentences, they are plain text, such as `OK`, `a` or `ErrVersion`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +24,9 @@ pub const KEY: &str = "x";
 /// How long a person waits for an answer. A clerk can try each server in this time.
 pub const TIMEOUT: Duration = ms(4000);
 
+/// The timeout of a Put that cannot be committed. It only has to reach the leader's log.
+const SHORT_TIMEOUT: Duration = ms(120);
+
 /// The answer of a call that has timed out.
 pub const NO_ANSWER: &str = "no answer";
 
@@ -36,13 +43,16 @@ pub struct Person {
     shows_versions: bool,
 }
 
-/// A person's client end to the server with this number. It records its use in
-/// [`Person::last_server`].
-struct End(Person, usize);
+/// A connection to one server that records each use in [`Person::last_server`], so that a step can
+/// say which server has answered.
+struct TrackedEnd {
+    person: Person,
+    server: usize,
+}
 
-impl Transport for End {
+impl Transport for TrackedEnd {
     fn send(&self, request: Request, answer: Answer) {
-        let End(person, server) = self;
+        let TrackedEnd { person, server } = self;
         *person.last_server.lock() = *server;
         person.client.end_to(person.stage.address(*server)).forward(request, answer);
     }
@@ -62,7 +72,7 @@ impl Person {
         Person { key: key.to_owned(), ..self.clone() }
     }
 
-    /// The same person, for a scene that is about versions.
+    /// The same person, whose steps also mention the versions that they read and expect.
     pub fn with_versions(&self) -> Person {
         Person { shows_versions: true, ..self.clone() }
     }
@@ -74,19 +84,20 @@ impl Person {
 
     /// Adds a step on this person's lane.
     pub fn say(&self, text: impl Into<String>) {
-        self.stage.step(self.node(), text.into());
+        self.stage.add_step_and_pause(self.node(), text.into());
     }
 
     /// Client ends to these servers, in this order.
     pub fn ends(&self, servers: &[usize]) -> Vec<ClientEnd> {
-        servers.iter().map(|&to| ClientEnd::new(Arc::new(End(self.clone(), to)))).collect()
+        let ends = servers.iter().map(|&server| TrackedEnd { person: self.clone(), server });
+        ends.map(|end| ClientEnd::new(Arc::new(end))).collect()
     }
 
     /// A clerk that tries `first`, and then the other servers of its group.
     pub fn clerk(&self, first: usize) -> Clerk {
         let mut servers = vec![first];
         if self.stage.service != Service::Shards {
-            servers.extend(self.stage.all().into_iter().filter(|&server| server != first));
+            servers.extend(self.stage.all_servers().into_iter().filter(|&server| server != first));
         }
         Clerk::new(self.ends(&servers)).expect("there are servers")
     }
@@ -106,24 +117,24 @@ impl Person {
         answer
     }
 
-    /// The server that has answered, and the one that was tried first if that is another.
+    /// Where the latest call went: `S1`, or `S1 after trying S0` if it did not end at `first`.
     fn route(&self, first: usize) -> String {
         let last = *self.last_server.lock();
         let name = self.stage.name(last);
         if last == first { name } else { format!("{name} after trying {}", self.stage.name(first)) }
     }
 
-    /// A [`get`](Person::get) without a step.
-    pub fn read(&self, server: usize) -> String {
+    /// Like [`get`](Person::get), but adds no step to the story.
+    pub fn get_silently(&self, server: usize) -> String {
         self.call("get", |deadline| {
             let (value, version) = self.clerk(server).get_until(deadline, &self.key)?;
             Ok(if self.shows_versions { format!("{value} at version {version}") } else { value })
         })
     }
 
-    /// Gets `x`, from `server` if that answers. Returns the value or the error.
+    /// Gets the key, trying `server` first. Returns the value or the error.
     pub fn get(&self, server: usize) -> String {
-        let answer = self.read(server);
+        let answer = self.get_silently(server);
         let verb = if answer.starts_with("Err") { "is told" } else { "reads" };
         let name = self.name;
         let key = &self.key;
@@ -132,8 +143,14 @@ impl Person {
         answer
     }
 
-    /// A Put without a step. It expects `x` to have `version`.
-    pub fn put_with(&self, clerk: &Clerk, value: &str, version: u64, limit: Duration) -> String {
+    /// Like [`put`](Person::put), but adds no step to the story, and waits at most for `limit`.
+    pub fn put_silently(
+        &self,
+        clerk: &Clerk,
+        value: &str,
+        version: u64,
+        limit: Duration,
+    ) -> String {
         self.call(&format!("put {value}"), |deadline| {
             let deadline = deadline.min(labrt::now() + limit);
             let version = Version::new(version);
@@ -141,9 +158,9 @@ impl Person {
         })
     }
 
-    /// Puts `x`, at `server` if that answers. Returns `OK` or the error.
+    /// Sets the key if it has this `version`, trying `server` first. Returns `OK` or the error.
     pub fn put(&self, server: usize, value: &str, version: u64) -> String {
-        let answer = self.put_with(&self.clerk(server), value, version, TIMEOUT);
+        let answer = self.put_silently(&self.clerk(server), value, version, TIMEOUT);
 
         let expecting = format!(", expecting version {version}");
         let expecting = if self.shows_versions { expecting.as_str() } else { "" };
@@ -158,7 +175,7 @@ impl Person {
 
     /// Puts `x` at a leader that is cut off, and soon gives up.
     pub fn put_in_vain(&self, server: usize, value: &str, version: u64) {
-        let answer = self.put_with(&self.clerk(server), value, version, ms(120));
+        let answer = self.put_silently(&self.clerk(server), value, version, SHORT_TIMEOUT);
         let name = self.name;
         let key = &self.key;
         self.say(format!(
@@ -166,12 +183,12 @@ impl Person {
         ));
     }
 
-    /// Starts a Put without a step, and lets the script go on. Its clerk has these servers.
+    /// Starts a Put in the background, which tries only these `servers` and adds no step.
     pub fn start_put(&self, servers: &[usize], value: &str, version: u64) -> JoinHandle<String> {
         let clerk = Clerk::new(self.ends(servers)).expect("there are servers");
         let person = self.clone();
         let value = value.to_owned();
-        tester::spawn(move || person.put_with(&clerk, &value, version, TIMEOUT))
+        tester::spawn(move || person.put_silently(&clerk, &value, version, TIMEOUT))
     }
 
     /// Loses the reply to the call that `start` begins, and every retry until
@@ -180,12 +197,13 @@ impl Person {
         let lost = LinkFaults { cut_replies: true, ..LinkFaults::default() };
         self.client.set_links(&lost);
         let call = start();
-        // The request, a round trip to the followers, and the reply.
+        // Wait for four messages: the request, a round trip to the followers, and the reply.
         labrt::sleep(4 * LATENCY + ms(5));
         self.client.set_links(&LinkFaults { cut_requests: true, ..lost });
         call
     }
 
+    /// Removes all faults from this person's links.
     pub fn reconnect(&self) {
         self.client.set_links(&LinkFaults::default());
     }

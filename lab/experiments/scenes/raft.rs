@@ -1,14 +1,20 @@
-//! The scenes of raft.bugs. They follow each mistake in Raft until a client of the store notices.
+//! Scenes that follow each mistake in `../raft.bugs` until a client of the key/value store notices.
 //!
-//! Each scene runs with and without a wrong design, and `harm_if` records whether a client
-//! suffered. `say` adds a sentence to its story. `alice.put(1, "a", 0)` asks server 1 to set the
-//! key `x` to `a`, provided that it has version 0.
+//! A *scene* is a script for the servers S0, S1 and S2, and for the clients Alice and Bob, who
+//! share the key `x`. `make experiment` runs it once with the correct code and once with a wrong
+//! design, so a scene asserts nothing. Instead, it tells the story of what it observes:
+//!
+//! - `alice.put(1, "a", 0)` asks S1 to set `x` to `a`, provided that `x` has version 0.
+//! - `stage.elect(1)` lets S1 start an election. No server does so by itself.
+//! - `stage.say(1, …)` adds a sentence about S1 to the story. `say_when` does so in the background,
+//!   as soon as its closure returns a text.
+//! - `stage.harm_if(…)` records the verdict, which is whether a client has suffered.
 
 use crate::person::{Person, TIMEOUT};
-use crate::stage::{LATENCY, SETTLING, Service, Stage, ms, play};
+use crate::stage::{LATENCY, SETTLING, STEP_PAUSE, Service, Stage, play};
 
 /// Ends a scene in which `writer` was told OK for `value`: Bob reads from the new leader.
-pub fn check_write(stage: &Stage, bob: &Person, leader: usize, writer: &str, value: &str) {
+pub fn check_for_lost_write(stage: &Stage, bob: &Person, leader: usize, writer: &str, value: &str) {
     let read = bob.get(leader);
     let harm = format!("{writer} was told OK for {value}, but that write is lost: x is {read}");
     stage.harm_if(read != value, harm);
@@ -16,7 +22,7 @@ pub fn check_write(stage: &Stage, bob: &Person, leader: usize, writer: &str, val
 
 /// Ends a scene in which two stores may differ: Bob has read `first` from S2, and asks the `next`
 /// leader.
-fn check_stores(stage: &Stage, bob: &Person, first: &str, next: usize) {
+fn check_for_diverged_stores(stage: &Stage, bob: &Person, first: &str, next: usize) {
     stage.replace_leader(2, next);
     let second = bob.get(next);
     let harm = format!("the stores differ for good: Bob reads {first} and then {second}");
@@ -29,18 +35,21 @@ fn forgotten_vote() {
     play(Service::Store, |stage, alice, bob| {
         stage.drop_requests(0, 2);
         stage.drop_requests(2, 0);
-        stage.shade(stage.address(2).to_string(), Some("cut off from S0"));
+        stage.shade(stage.node(2), Some("cut off from S0"));
         stage.say(2, "The link between S0 and S2 is broken");
         stage.elect(0);
 
         stage.restart(1);
-        let vote = stage
-            .raft(1)
-            .voted_for()
-            .map_or("no vote".to_owned(), |server| format!("a vote for S{server}"));
+        let vote = match stage.raft(1).voted_for() {
+            Some(server) => format!("a vote for S{server}"),
+            None => "no vote".to_owned(),
+        };
         stage.say(1, format!("S1 crashes and restarts. Its disk says: term 1, {vote}"));
+
+        // S2 has not heard of S0's election, so it campaigns in term 1 too.
         let leader = if stage.elect(2) { 2 } else { 0 };
 
+        // Both Puts expect version 0, so at most one may succeed.
         let answers = [alice.put(0, "a", 0), bob.put(leader, "b", 0)];
         stage.show_logs();
         let harm = "term 1 has two leaders, so Alice and Bob both believe that they have created x";
@@ -52,7 +61,7 @@ fn forgotten_vote() {
 #[test]
 fn lower_term() {
     play(Service::Store, |stage, alice, bob| {
-        stage.begin();
+        stage.make_s0_leader();
         stage.cut_off(0);
         alice.put_in_vain(0, "a", 0);
 
@@ -64,7 +73,8 @@ fn lower_term() {
         stage.crash(1);
         stage.reconnect_and_say(0, "S0 is back, and sends S2 its entry as leader of term 1");
         stage.settle();
-        check_write(stage, bob, stage.elect_either(0, 2), "Bob", "b");
+        let leader = stage.elect_either(0, 2);
+        check_for_lost_write(stage, bob, leader, "Bob", "b");
     });
 }
 
@@ -72,7 +82,7 @@ fn lower_term() {
 #[test]
 fn shorter_log() {
     play(Service::Store, |stage, alice, bob| {
-        stage.begin();
+        stage.make_s0_leader();
         alice.put(0, "a", 0);
 
         // S2 misses the second write, and then times out first.
@@ -80,7 +90,8 @@ fn shorter_log() {
         alice.put(0, "b", 1);
         stage.show_logs();
         stage.crash_and_reconnect(0, 2);
-        check_write(stage, bob, stage.elect_either(2, 1), "Alice", "b");
+        let leader = stage.elect_either(2, 1);
+        check_for_lost_write(stage, bob, leader, "Alice", "b");
     });
 }
 
@@ -88,7 +99,7 @@ fn shorter_log() {
 #[test]
 fn longest_log() {
     play(Service::Store, |stage, alice, bob| {
-        stage.begin();
+        stage.make_s0_leader();
         stage.cut_off(0);
         alice.put_in_vain(0, "a", 0);
         alice.put_in_vain(0, "b", 1);
@@ -99,8 +110,9 @@ fn longest_log() {
         stage.show_logs();
 
         stage.crash_and_reconnect(1, 0);
-        stage.wait_until(SETTLING, || !stage.leads(0));
-        check_write(stage, bob, stage.elect_either(0, 2), "Bob", "c");
+        stage.wait_until_deposed(0);
+        let leader = stage.elect_either(0, 2);
+        check_for_lost_write(stage, bob, leader, "Bob", "c");
     });
 }
 
@@ -110,7 +122,7 @@ fn longest_log() {
 fn figure_8() {
     play(Service::Store, |stage, alice, bob| {
         // S0 and S2 each log an entry 1 that nobody else has.
-        stage.begin();
+        stage.make_s0_leader();
         stage.cut_off(0);
         alice.put_in_vain(0, "a", 0);
         stage.elect(2);
@@ -119,7 +131,7 @@ fn figure_8() {
 
         // S0 leads again, and copies its old entry to a majority.
         stage.reconnect(0);
-        stage.wait_until(SETTLING, || !stage.leads(0));
+        stage.wait_until_deposed(0);
         stage.say_when(0, |stage| {
             let text = "S0 has copied entry 1, of term 1, to S1 and commits it";
             (stage.leads(0) && stage.log(0).commit_index == 1).then(|| text.to_owned())
@@ -134,9 +146,10 @@ fn figure_8() {
 
         // S2 can still win, because its entry has the later term.
         stage.crash_and_reconnect(0, 2);
-        stage.wait_until(SETTLING, || !stage.leads(2));
+        stage.wait_until_deposed(2);
         stage.elect(2);
-        check_stores(stage, bob, &bob.get(2), 1);
+        let first = bob.get(2);
+        check_for_diverged_stores(stage, bob, &first, 1);
     });
 }
 
@@ -144,7 +157,7 @@ fn figure_8() {
 #[test]
 fn no_consistency_check() {
     play(Service::Store, |stage, alice, bob| {
-        stage.begin();
+        stage.make_s0_leader();
         stage.cut_off(0);
         alice.put_in_vain(0, "a", 0);
         stage.elect(1);
@@ -162,16 +175,18 @@ fn no_consistency_check() {
             (stage.log(0).last_applied > 0).then(text)
         });
 
+        // S0 returns with its conflicting entry. It can send no requests until it has stepped down.
         stage.reconnect_to_successor(0);
-        stage.wait_until(SETTLING, || !stage.leads(0));
+        stage.wait_until_deposed(0);
         stage.repair_link(0, 1);
         stage.repair_link(0, 2);
-        labrt::sleep(ms(60));
+        labrt::sleep(STEP_PAUSE);
 
+        // Bob's Get is entry 2, so when S0 has applied that, it has executed some entry 1.
         let first = bob.get(2);
         stage.wait_until(SETTLING, || stage.log(0).last_applied == 2);
         stage.show_logs();
-        check_stores(stage, bob, &first, 0);
+        check_for_diverged_stores(stage, bob, &first, 0);
     });
 }
 
@@ -179,9 +194,12 @@ fn no_consistency_check() {
 #[test]
 fn always_truncate() {
     play(Service::Store, |stage, alice, bob| {
-        stage.begin();
-        // S0 sends the entry when Alice's request has reached it.
-        let arrival = stage.delay_requests(0, 1, || drop(alice.put(0, "a", 0))) + LATENCY;
+        stage.make_s0_leader();
+        let earliest_arrival = stage.delay_requests(0, 1, || {
+            alice.put(0, "a", 0);
+        });
+        // S0 sends the entry only when Alice's request has reached it.
+        let arrival = earliest_arrival + LATENCY;
         stage.wait_until(SETTLING, || !stage.log(1).entries.is_empty());
         stage.say(1, "The AppendEntries with entry 1 for S1 is delayed, so S0 has sent it again");
 
@@ -193,7 +211,8 @@ fn always_truncate() {
         stage.say(1, "The delayed AppendEntries, which has only entry 1, reaches S1");
         stage.show_logs();
         stage.crash_and_reconnect(0, 2);
-        check_write(stage, bob, stage.elect_either(2, 1), "Alice", "b");
+        let leader = stage.elect_either(2, 1);
+        check_for_lost_write(stage, bob, leader, "Alice", "b");
     });
 }
 
@@ -202,10 +221,10 @@ fn always_truncate() {
 fn slow_back_up() {
     const PUTS: u64 = 12;
     play(Service::Store, |stage, alice, bob| {
-        stage.begin();
+        stage.make_s0_leader();
         stage.cut_off(2);
         for version in 0..PUTS {
-            alice.put_with(&alice.clerk(0), "a", version, TIMEOUT);
+            alice.put_silently(&alice.clerk(0), "a", version, TIMEOUT);
         }
         alice.say(format!("Alice makes {PUTS} Puts, which only S0 and S1 store"));
 
@@ -213,7 +232,7 @@ fn slow_back_up() {
         stage.crash_and_reconnect(0, 2);
         stage.elect(1);
         let began = labrt::now();
-        bob.read(1);
+        bob.get_silently(1);
         let waited = began.elapsed();
         bob.say(format!(
             "Bob gets x from S1, and waits {} ms for S2 to catch up",
@@ -222,6 +241,7 @@ fn slow_back_up() {
 
         let harm =
             "the service stands still for at least a round trip for each entry that S2 lacks";
-        stage.harm_if(waited >= 2 * LATENCY * PUTS as u32, harm);
+        let round_trip = 2 * LATENCY;
+        stage.harm_if(waited >= round_trip * PUTS as u32, harm);
     });
 }

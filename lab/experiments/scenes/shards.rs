@@ -1,21 +1,26 @@
-//! The scenes of shards.bugs. The script plays the controller, and moves the shard of `x` from
-//! group 1 to group 2.
+//! Scenes for the mistakes in `../shards.bugs`. Each moves the shard of the key `x` as a controller
+//! would: it freezes the shard at the old group, and installs a copy at the new one.
 //!
-//! Each scene runs with and without a wrong design, and `harm_if` records whether a client
-//! suffered. `say` adds a sentence to its story. `alice.put(1, "a", 0)` asks server 1 to set the
-//! key `x` to `a`, provided that it has version 0.
+//! A *scene* is a script that runs once with the correct code and once with a wrong design, so it
+//! asserts nothing. Instead, `say` adds a sentence to its story, and a final check records whether
+//! a client has suffered. `alice.put(group, "a", 0)` sets `x` to `a` if it has version 0.
 
 use kvapi::{Error, VersionedStore};
 use labrpc::Method;
 use shardkv::messages::{FreezeShard, FreezeShardArgs, InstallShard, InstallShardArgs};
 use shardkv::{ConfigNum, ShardId};
 
+use crate::faults::delayed;
 use crate::person::{KEY, Person};
-use crate::raft::check_write;
-use crate::stage::{DELAY, LATENCY, Service, Stage, delayed, play};
+use crate::raft::check_for_lost_write;
+use crate::stage::{DELAY, LATENCY, Service, play};
+
+// The story calls these groups G1 and G2.
+const OLD_GROUP: usize = 1;
+const NEW_GROUP: usize = 2;
 
 /// The configuration that moves the shard.
-const NUM: ConfigNum = ConfigNum::new(2);
+const NEW_CONFIG: ConfigNum = ConfigNum::new(2);
 
 /// Calls a group, and waits as long as an answer takes without a delay.
 fn call<M: Method>(controller: &Person, group: usize, args: &M::Args) -> Result<M::Reply, Error> {
@@ -23,24 +28,26 @@ fn call<M: Method>(controller: &Person, group: usize, args: &M::Args) -> Result<
     end.call_within::<M>(4 * LATENCY, args).map_err(|_| Error::TimedOut)
 }
 
-/// Returns the controller, and the data that it has fetched from group 1.
-fn freeze(stage: &Stage) -> (Person, VersionedStore) {
-    let controller = Person::new(stage, "controller");
+/// Asks the old group to freeze the shard, and returns the shard's data.
+fn freeze(controller: &Person) -> VersionedStore {
+    // `Person::call` returns only the text for the story, so the data is passed out separately.
     let mut data = VersionedStore::new();
     let value = controller.call("freeze", |_| {
-        let args = FreezeShardArgs { shard: ShardId::of_key(KEY), num: NUM };
-        data = call::<FreezeShard>(&controller, 1, &args)?.outcome?;
-        Ok(data.get(KEY)?.0)
+        let args = FreezeShardArgs { shard: ShardId::of_key(KEY), num: NEW_CONFIG };
+        data = call::<FreezeShard>(controller, OLD_GROUP, &args)?.outcome?;
+        let (value, _version) = data.get(KEY)?;
+        Ok(value)
     });
     controller.say(format!("The controller fetches the shard from G1. It has x = {value}"));
-    (controller, data)
+    data
 }
 
-/// Sends the shard to group 2.
+/// Sends the shard to the new group.
 fn install(controller: &Person, data: &VersionedStore) {
     controller.call("install", |_| {
-        let args = InstallShardArgs { shard: ShardId::of_key(KEY), num: NUM, data: data.clone() };
-        call::<InstallShard>(controller, 2, &args)?.outcome.map(|()| "OK".to_owned())
+        let args =
+            InstallShardArgs { shard: ShardId::of_key(KEY), num: NEW_CONFIG, data: data.clone() };
+        call::<InstallShard>(controller, NEW_GROUP, &args)?.outcome.map(|()| "OK".to_owned())
     });
 }
 
@@ -48,16 +55,17 @@ fn install(controller: &Person, data: &VersionedStore) {
 #[test]
 fn no_freeze() {
     play(Service::Shards, |stage, alice, bob| {
-        alice.put(1, "a", 0);
-        let (controller, data) = freeze(stage);
-        let answer = alice.put(1, "b", 1);
+        alice.put(OLD_GROUP, "a", 0);
+        let controller = Person::new(stage, "controller");
+        let data = freeze(&controller);
+        let answer = alice.put(OLD_GROUP, "b", 1);
 
         install(&controller, &data);
         controller.say("The controller installs its copy at G2, which owns the shard from now on");
         if answer != "OK" {
-            alice.put(2, "b", 1); // as her clerk does once it has the new configuration
+            alice.put(NEW_GROUP, "b", 1); // as her clerk does once it has the new configuration
         }
-        check_write(stage, bob, 2, "Alice", "b");
+        check_for_lost_write(stage, bob, NEW_GROUP, "Alice", "b");
     });
 }
 
@@ -65,8 +73,9 @@ fn no_freeze() {
 #[test]
 fn late_install() {
     play(Service::Shards, |stage, alice, bob| {
-        alice.put(1, "a", 0);
-        let (controller, data) = freeze(stage);
+        alice.put(OLD_GROUP, "a", 0);
+        let controller = Person::new(stage, "controller");
+        let data = freeze(&controller);
 
         let arrival = labrt::now() + DELAY + LATENCY;
         controller.client.set_links(&delayed());
@@ -76,10 +85,10 @@ fn late_install() {
         controller.reconnect();
         install(&controller, &data);
         controller.say("The controller sends it again, and G2 owns the shard from now on");
-        alice.put(2, "b", 1);
+        alice.put(NEW_GROUP, "b", 1);
 
         labrt::sleep_until(arrival);
-        stage.say(2, "The first Install, with x = a, reaches G2");
-        check_write(stage, bob, 2, "Alice", "b");
+        stage.say(NEW_GROUP, "The first Install, with x = a, reaches G2");
+        check_for_lost_write(stage, bob, NEW_GROUP, "Alice", "b");
     });
 }

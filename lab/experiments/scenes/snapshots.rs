@@ -1,25 +1,33 @@
-//! The scenes of snapshots.bugs. Their servers take a snapshot after every entry.
+//! Scenes for the mistakes in `../snapshots.bugs`. Their servers take a snapshot after every entry.
 //!
-//! Each scene runs with and without a wrong design, and `harm_if` records whether a client
-//! suffered. `say` adds a sentence to its story. `alice.put(1, "a", 0)` asks server 1 to set the
-//! key `x` to `a`, provided that it has version 0.
+//! A *scene* is a script for the servers S0, S1 and S2, and for the clients Alice and Bob, who
+//! share the key `x`. `make experiment` runs it once with the correct code and once with a wrong
+//! design, so a scene asserts nothing. Instead, it tells the story of what it observes:
+//!
+//! - `alice.put(1, "a", 0)` asks S1 to set `x` to `a`, provided that `x` has version 0.
+//! - `stage.elect(1)` lets S1 start an election. No server does so by itself.
+//! - `stage.say(1, …)` adds a sentence about S1 to the story. `say_when` does so in the background,
+//!   as soon as its closure returns a text.
+//! - `stage.harm_if(…)` records the verdict, which is whether a client has suffered.
 
-use crate::raft::check_write;
-use crate::stage::{SETTLING, Service, ms, play};
+use std::time::Duration;
+
+use crate::raft::check_for_lost_write;
+use crate::stage::{SETTLING, STEP_PAUSE, Service, ms, play};
+
+/// The time between a leader's heartbeats. The scenes add a margin when they wait for one.
+const HEARTBEAT_INTERVAL: Duration = ms(100);
 
 /// A server that compacts its log without saving its store has lost both after a crash.
 #[test]
 fn no_snapshot() {
     play(Service::Snapshots, |stage, alice, bob| {
-        stage.begin();
+        stage.make_s0_leader();
         stage.say_when(1, |stage| {
             let bytes = stage.group().snapshot_size();
             let text = format!("All servers delete entry 1, and save {bytes} bytes in its place");
-            stage
-                .all()
-                .into_iter()
-                .all(|server| stage.log(server).snapshot_index == 1)
-                .then_some(text)
+            let has_compacted = |server: usize| stage.log(server).snapshot_index == 1;
+            stage.all_servers().into_iter().all(has_compacted).then_some(text)
         });
         alice.put(0, "a", 0);
         stage.settle();
@@ -38,19 +46,17 @@ fn snapshot_without_versions() {
     play(Service::Snapshots, |stage, alice, bob| {
         let alice = alice.with_versions();
         let bob = bob.with_versions();
-        stage.begin();
+        stage.make_s0_leader();
         alice.put(0, "a", 0);
         bob.get(0);
 
         // Alice replaces the version that Bob has read. Her Put is entry 3, after his Get.
         stage.say_when(1, |stage| {
-            let text = || {
-                format!(
-                    "S1 takes a snapshot of its store, which has {}",
-                    stage.store_with_version(1)
-                )
-            };
-            (stage.log(1).snapshot_index == 3).then(text)
+            if stage.log(1).snapshot_index != 3 {
+                return None;
+            }
+            let store = stage.store_with_version(1);
+            Some(format!("S1 takes a snapshot of its store, which has {store}"))
         });
         alice.put(0, "b", 1);
         stage.settle();
@@ -58,6 +64,8 @@ fn snapshot_without_versions() {
         stage.restart(1);
         stage.say(1, format!("S1 crashes, restarts, and restores {}", stage.store_with_version(1)));
         stage.elect(1);
+
+        // Bob still expects version 1, so his Put must be rejected.
         let answer = bob.put(1, "c", 1);
         stage.harm_if(answer == "OK", "Bob has overwritten Alice's b, which he has never seen");
     });
@@ -67,15 +75,17 @@ fn snapshot_without_versions() {
 #[test]
 fn stale_snapshot() {
     play(Service::Snapshots, |stage, alice, bob| {
-        stage.begin();
+        stage.make_s0_leader();
         stage.cut_off(2);
         alice.put(0, "a", 0);
 
-        let arrival = stage.delay_requests(0, 2, || {
+        // S2 needs a snapshot to catch up. The first one is delayed, and a second overtakes it.
+        let earliest_arrival = stage.delay_requests(0, 2, || {
             let text =
                 "S2 is back. S0 has compacted entry 1, so it sends a snapshot, which is delayed";
             stage.reconnect_and_say(2, text);
-            labrt::sleep(ms(45)); // so that a heartbeat is certain to have sent one
+            // Saying that has taken one pause. Wait until a heartbeat has certainly been due.
+            labrt::sleep(HEARTBEAT_INTERVAL - STEP_PAUSE + ms(5));
         });
         stage.wait_until(SETTLING, || stage.store(2) == "x = a");
         stage.say(2, format!("S0 sends the snapshot again, and S2 has {}", stage.store(2)));
@@ -87,21 +97,22 @@ fn stale_snapshot() {
             (stage.log(2).snapshot_index == 2).then(|| text.to_owned())
         });
         alice.put(0, "b", 1);
-        stage.wait_until(ms(150), || stage.log(2).snapshot_index == 2);
-        labrt::sleep(ms(5));
+
+        // The next heartbeat tells S2 that the entry is committed.
+        stage.wait_until(HEARTBEAT_INTERVAL + ms(50), || stage.log(2).snapshot_index == 2);
+        labrt::sleep(ms(5)); // lets `say_when` add its sentence first
         stage.show_logs();
 
         // Wait for the delayed snapshot. With the correct code, it changes nothing.
         let before = stage.store(2);
-        stage.wait_until(arrival + ms(110) - labrt::now(), || stage.store(2) != before);
+        let latest_arrival = earliest_arrival + HEARTBEAT_INTERVAL + ms(10);
+        stage.wait_until(latest_arrival - labrt::now(), || stage.store(2) != before);
         let after = stage.store(2);
-        stage.say(
-            2,
-            format!("The first snapshot arrives. S2's store goes from {before} to {after}"),
-        );
+        let text = format!("The first snapshot arrives. S2's store goes from {before} to {after}");
+        stage.say(2, text);
 
         stage.crash_and_reconnect(0, 1);
         stage.elect(2);
-        check_write(stage, bob, 2, "Alice", "b");
+        check_for_lost_write(stage, bob, 2, "Alice", "b");
     });
 }

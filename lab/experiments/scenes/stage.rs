@@ -1,5 +1,9 @@
-//! The servers of a scene, and the faults and elections that a script can order. Each of these
-//! becomes a step of the story.
+//! The simulated cluster on which a scene runs, and what a script can observe of its servers.
+//!
+//! A *scene* is a script that provokes the failure of a wrong design. It records what happens as a
+//! *story* with one sentence for each *step*, which a web page later shows on a timeline. Every
+//! scene calls [`play`], and gets a [`Stage`]. The methods that act on the stage are in
+//! `elections.rs`, `faults.rs` and `narration.rs`.
 //!
 //! Nothing is left to chance: every message takes the same time, and no server times out unless the
 //! script says so. A scene therefore tells the same story under every seed.
@@ -9,8 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvraft::versioned;
-use labrpc::LinkFaults;
-use labrt::{Instant, events};
+use labrt::events;
 use parking_lot::Mutex;
 use raft::Raft;
 use runner::{Highlight, TestId, TestOptions};
@@ -18,9 +21,10 @@ use shardkv::Gid;
 use shardkv::group::ShardServer;
 use tester::{Cluster, ClusterOptions, Group, Hosted, ServerName, ServerSetup, hosted};
 
-use crate::logs::{Command, Losses};
+use crate::logs::{Command, LossDetector};
+use crate::narration::AwaitedStep;
 use crate::person::{KEY, Person};
-use crate::story::{self, Cut, Step, Story};
+use crate::story::{self, Story};
 
 /// The time that a message takes. It is long enough for the arrows on the page to slope.
 pub const LATENCY: Duration = ms(20);
@@ -29,10 +33,13 @@ pub const LATENCY: Duration = ms(20);
 pub const DELAY: Duration = ms(700);
 
 /// The pause after a step, which keeps the steps apart on the page.
-const STEP_PAUSE: Duration = ms(60);
+pub const STEP_PAUSE: Duration = ms(60);
 
 /// Long enough for a heartbeat, its rejection, the repair, and the heartbeat with the commit index.
 pub const SETTLING: Duration = ms(300);
+
+/// How the story describes a store that does not have the key.
+pub const EMPTY_STORE: &str = "nothing";
 
 pub const fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
@@ -56,20 +63,20 @@ pub enum Service {
     Shards,
 }
 
-/// Runs a scene, and writes its story into the directory of the run.
+/// Runs a script with the clients Alice and Bob, and saves its story in the directory of the run.
 pub fn play(service: Service, script: fn(&Stage, &Person, &Person)) {
     let options = TestOptions::default().without_pauses();
     runner::run_lab_test(&TestId::new("scene", "scenes"), &options, move || {
         let stage = Stage::new(service);
-        let director = tester::spawn({
+        let supervisor = tester::spawn({
             let stage = stage.clone();
-            move || stage.direct()
+            move || stage.supervise()
         });
 
         script(&stage, &Person::new(&stage, "Alice"), &Person::new(&stage, "Bob"));
         labrt::sleep(STEP_PAUSE);
         stage.story.lock().end = now();
-        director.join().expect("it ends with the story");
+        supervisor.join().expect("it ends with the story");
 
         let text = serde_json::to_string(&*stage.story.lock()).expect("a story is plain data");
         runner::current().artifact("story", story::FILE, move |path, _| {
@@ -86,26 +93,26 @@ struct Server {
     store: Option<versioned::KvServer>,
 }
 
+/// The latest instance of each server. A restart replaces its entry.
 type Servers = Arc<Mutex<BTreeMap<ServerName, Server>>>;
 
-/// A step that waits for its event: the server on whose lane it belongs, and a function that
-/// returns its text once the event has happened.
-type Awaited = (usize, Box<dyn Fn(&Stage) -> Option<String> + Send>);
-
-/// Clones are handles to the same stage. Servers are numbered from 0; with shards, a server has the
-/// number of its group.
+/// The cluster of a scene, and its story so far. Clones are handles to the same stage.
+///
+/// Servers are numbered from 0, except that with shards, a server has the number of its group.
 #[derive(Clone)]
 pub struct Stage {
     pub service: Service,
     pub cluster: Cluster,
     servers: Servers,
-    awaited: Arc<Mutex<Vec<Awaited>>>,
+    /// The steps that will join the story when their events happen.
+    pub awaited: Arc<Mutex<Vec<AwaitedStep>>>,
     pub story: Arc<Mutex<Story>>,
 }
 
 /// Starts or restarts one server, and registers it in `servers`.
-fn start(service: Service, setup: ServerSetup, servers: &Servers) -> Vec<Box<dyn Hosted>> {
+fn start_server(service: Service, setup: ServerSetup, servers: &Servers) -> Vec<Box<dyn Hosted>> {
     let ServerSetup { peers, me, persister, tuning, group, checks, .. } = setup;
+    // Every entry exceeds a limit of one byte, and so causes a snapshot.
     let max_raft_state = (service == Service::Snapshots).then_some(1);
     let options = rsm::Options { peers, me, persister, max_raft_state, tuning };
     let (services, raft, store) = match service {
@@ -124,7 +131,8 @@ fn start(service: Service, setup: ServerSetup, servers: &Servers) -> Vec<Box<dyn
         }
     };
 
-    // Unlike `watch`, this does not end the run when one of Raft's invariants is violated.
+    // A scene must go on after one of Raft's invariants is violated, until a client notices.
+    // `checks.watch` would end the run at the violation.
     checks.show(&raft);
     servers.lock().insert(ServerName::new(group, me), Server { raft: raft.clone(), store });
     vec![hosted(services, move || raft.kill())]
@@ -134,20 +142,23 @@ impl Stage {
     fn new(service: Service) -> Stage {
         tester::describe_commands::<Command>();
         let servers = Servers::default();
-        let started = Arc::clone(&servers);
-        let start = move |setup| start(service, setup, &started);
+        let registry = Arc::clone(&servers);
+        let start = move |setup| start_server(service, setup, &registry);
+
+        // With shards, the cluster begins empty, and its groups are added below.
         let size = if service == Service::Shards { 0 } else { 3 };
         let cluster = Cluster::new(ClusterOptions::new(size), start.clone());
         cluster.network().set_latency(LATENCY..=LATENCY);
-        let (awaited, story) = Default::default();
-        let stage = Stage { service, cluster, servers, awaited, story };
+        let stage =
+            Stage { service, cluster, servers, awaited: Arc::default(), story: Arc::default() };
 
         if service == Service::Shards {
-            for group in stage.all() {
+            for group in stage.all_servers() {
                 stage.cluster.make_group_start(group as u64, 1, start.clone());
-                let node = stage.address(group).to_string();
+                let node = stage.node(group);
                 let name = stage.name(group);
                 events::emit(|| events::Cluster::Named { node, name });
+                // The only server of a group elects itself.
                 stage.time_out(group);
             }
         }
@@ -157,34 +168,24 @@ impl Stage {
 
     /// Runs until the scene ends. Keeps the servers from timing out, and adds the steps that happen
     /// while the script is waiting.
-    fn direct(&self) {
-        let mut losses = Losses::default();
-        while self.story.lock().end == 0 {
+    fn supervise(&self) {
+        let mut losses = LossDetector::default();
+        while !self.has_script_ended() {
             for server in self.running() {
                 self.raft(server).postpone_election();
             }
-            self.note_awaited_steps();
+            self.add_awaited_steps();
             losses.report(self);
             labrt::sleep(ms(1));
         }
     }
 
-    /// Adds the steps of [`say_when`](Stage::say_when) whose events have happened.
-    fn note_awaited_steps(&self) {
-        // A step's function may yield to the script, so the lock must not be held meanwhile.
-        let awaited = std::mem::take(&mut *self.awaited.lock());
-        let mut still_awaited: Vec<Awaited> = Vec::new();
-        for (server, describe) in awaited {
-            match describe(self) {
-                Some(text) => self.note(self.address(server).to_string(), text),
-                None => still_awaited.push((server, describe)),
-            }
-        }
-        self.awaited.lock().append(&mut still_awaited);
+    fn has_script_ended(&self) -> bool {
+        self.story.lock().end != 0
     }
 
-    /// The numbers of all servers.
-    pub fn all(&self) -> Vec<usize> {
+    /// The numbers of all servers, including those that have crashed.
+    pub fn all_servers(&self) -> Vec<usize> {
         if self.service == Service::Shards { vec![1, 2] } else { vec![0, 1, 2] }
     }
 
@@ -194,7 +195,7 @@ impl Stage {
             let ServerName { group, index, .. } = self.address(server);
             self.cluster.group(group).is_running(index)
         };
-        self.all().into_iter().filter(is_running).collect()
+        self.all_servers().into_iter().filter(is_running).collect()
     }
 
     /// What the story calls a server: `S0`, or with shards `G1`.
@@ -220,6 +221,12 @@ impl Stage {
         }
     }
 
+    /// What the trace calls a server. This name places a step on the timeline.
+    pub fn node(&self, server: usize) -> String {
+        self.address(server).to_string()
+    }
+
+    /// The three servers of a scene without shards.
     pub fn group(&self) -> Group {
         self.cluster.group(tester::GROUP_0)
     }
@@ -232,79 +239,37 @@ impl Stage {
         self.server(server).raft
     }
 
+    /// Whether a server believes that it is the leader.
     pub fn leads(&self, server: usize) -> bool {
         self.raft(server).state().is_leader()
     }
 
+    /// A server's log, and how much of it is compacted, committed and applied.
     pub fn log(&self, server: usize) -> raft::Inside {
         self.raft(server).inside().expect("the model solution shows its log")
     }
 
     /// What a server has in its store: `x = a`, or `nothing`.
     pub fn store(&self, server: usize) -> String {
-        self.describe_store(server, false)
+        match self.stored(server) {
+            Some((value, _)) => format!("{KEY} = {value}"),
+            None => EMPTY_STORE.to_owned(),
+        }
     }
 
     /// The same with the version: `x = a at version 1`.
     pub fn store_with_version(&self, server: usize) -> String {
-        self.describe_store(server, true)
+        match self.stored(server) {
+            Some((value, version)) => format!("{KEY} = {value} at version {version}"),
+            None => EMPTY_STORE.to_owned(),
+        }
     }
 
-    fn describe_store(&self, server: usize, with_version: bool) -> String {
+    /// Reads [`KEY`] directly from a server's state machine, without a request.
+    fn stored(&self, server: usize) -> Option<(String, kvapi::Version)> {
         let store = self.server(server).store.expect("the scene has the store of lab 4");
-        match store.rsm().with_machine(|machine| machine.stored(KEY)) {
-            Ok((value, version)) if with_version => format!("{KEY} = {value} at version {version}"),
-            Ok((value, _)) => format!("{KEY} = {value}"),
-            Err(_) => "nothing".to_owned(),
-        }
+        store.rsm().with_machine(|machine| machine.stored(KEY)).ok()
     }
-
-    // ---- the story ----
-
-    /// Adds a step on the lane of a node. The page marks it at the present time, so call this at
-    /// the moment of the event.
-    pub fn note(&self, node: String, text: String) {
-        self.story.lock().steps.push(Step { t: now(), node, text });
-    }
-
-    /// Like [`note`](Stage::note), with a pause after it.
-    pub fn step(&self, node: String, text: String) {
-        self.note(node, text);
-        labrt::sleep(STEP_PAUSE);
-    }
-
-    /// Adds a step on the lane of a server.
-    pub fn say(&self, server: usize, text: impl Into<String>) {
-        self.step(self.address(server).to_string(), text.into());
-    }
-
-    /// Lets the script go on, and adds a step as soon as `text` returns one. This is for an event
-    /// in the middle of something else, such as a call.
-    pub fn say_when(
-        &self,
-        server: usize,
-        text: impl Fn(&Stage) -> Option<String> + Send + 'static,
-    ) {
-        self.awaited.lock().push((server, Box::new(text)));
-    }
-
-    /// Ends a script: if `is_harmed`, the scene has shown this harm.
-    pub fn harm_if(&self, is_harmed: bool, harm: impl Into<String>) {
-        self.story.lock().harm = is_harmed.then(|| harm.into());
-    }
-
-    /// Shades the lane of a node from now on, with this label. `None` ends the shading.
-    pub fn shade(&self, node: String, label: Option<&str>) {
-        let cuts = &mut self.story.lock().cuts;
-        for cut in cuts.iter_mut().filter(|cut| cut.node == node) {
-            cut.to.get_or_insert(now());
-        }
-        if let Some(label) = label {
-            cuts.push(Cut { node, label: label.to_owned(), from: now(), to: None });
-        }
-    }
-
-    // ---- time and elections ----
 
     /// Waits until the leader has brought the followers that it can reach up to date.
     pub fn settle(&self) {
@@ -319,145 +284,4 @@ impl Stage {
         }
         is_done()
     }
-
-    /// Waits after an election, so that the next call falls between two heartbeats. Otherwise one
-    /// of them would repeat its entry, and the page would show twice as many arrows.
-    pub fn pass_heartbeat(&self) {
-        labrt::sleep(STEP_PAUSE);
-    }
-
-    /// The usual opening: S0 leads term 1.
-    pub fn begin(&self) {
-        self.campaign(0);
-        self.say(0, "S0 is the leader of term 1");
-        self.pass_heartbeat();
-    }
-
-    /// Starts an election in a task of the server, so that its crash ends the election's tasks.
-    fn time_out(&self, server: usize) {
-        let ServerName { group, index, .. } = self.address(server);
-        let raft = self.raft(server);
-        let node = self.cluster.group(group).node(index);
-        node.enter(|| labrt::spawn(move || raft.time_out())).join().expect("it does not block");
-    }
-
-    /// Lets a server time out. Returns whether it has won when the votes are in.
-    pub fn campaign(&self, candidate: usize) -> bool {
-        self.time_out(candidate);
-        self.wait_until(2 * LATENCY + ms(1), || self.leads(candidate))
-    }
-
-    /// A [`campaign`](Stage::campaign) with a step.
-    pub fn elect(&self, candidate: usize) -> bool {
-        let has_won = self.campaign(candidate);
-        let term = self.raft(candidate).state().term;
-
-        let mut voters = self.running();
-        voters.retain(|&voter| {
-            let raft = self.raft(voter);
-            voter != candidate && raft.state().term == term && raft.voted_for() == Some(candidate)
-        });
-
-        let votes = if voters.len() > 1 { "votes" } else { "vote" };
-        let name = self.name(candidate);
-        let term = term.get();
-        let voters = self.names(&voters);
-        let result = if has_won { "wins" } else { "loses" };
-        self.say(candidate, format!("{name} {result} term {term}, with the {votes} of {voters}"));
-        has_won
-    }
-
-    /// Lets `first` time out, and then `second` if `first` has lost. Returns the new leader.
-    pub fn elect_either(&self, first: usize, second: usize) -> usize {
-        if self.elect(first) {
-            return first;
-        }
-        self.elect(second);
-        second
-    }
-
-    // ---- faults ----
-
-    /// Cuts a server off from the other servers. Clients still reach it.
-    pub fn cut_off(&self, server: usize) {
-        self.group().disconnect_all(server);
-        self.shade(self.address(server).to_string(), Some("cut off"));
-        self.say(server, format!("S{server} is cut off from the other servers"));
-    }
-
-    pub fn reconnect(&self, server: usize) {
-        self.reconnect_and_say(server, &format!("S{server} is back"));
-    }
-
-    pub fn reconnect_and_say(&self, server: usize, text: &str) {
-        self.group().connect_one(server);
-        self.shade(self.address(server).to_string(), None);
-        self.say(server, text);
-    }
-
-    /// Drops the requests from one server to another, but not those in the other direction.
-    pub fn drop_requests(&self, from: usize, to: usize) {
-        self.group().set_link(from, to, LinkFaults { cut_requests: true, ..LinkFaults::default() });
-    }
-
-    /// Brings back a leader that was cut off, but drops its own requests. So it learns from its
-    /// successor's heartbeat that it is deposed, and not from a reply to its own.
-    pub fn reconnect_to_successor(&self, server: usize) {
-        let others = self.all().into_iter().filter(|&other| other != server);
-        for other in others {
-            self.drop_requests(server, other);
-        }
-        self.reconnect(server);
-    }
-
-    pub fn repair_link(&self, from: usize, to: usize) {
-        self.group().set_link(from, to, LinkFaults::default());
-    }
-
-    /// Delays the requests that `from` sends to `to` during `action`, so that later ones overtake
-    /// them. Returns the earliest time at which one of them can arrive.
-    pub fn delay_requests(&self, from: usize, to: usize, action: impl FnOnce()) -> Instant {
-        let arrival = labrt::now() + DELAY + LATENCY;
-        self.group().set_link(from, to, delayed());
-        action();
-        self.repair_link(from, to);
-        arrival
-    }
-
-    fn stop(&self, server: usize) {
-        self.group().crash_server(server).expect("scenes are simulated");
-        self.shade(self.address(server).to_string(), None);
-    }
-
-    pub fn crash(&self, server: usize) {
-        self.stop(server);
-        self.say(server, format!("S{server} crashes"));
-    }
-
-    /// One step in which a server crashes, and another one that was cut off returns.
-    pub fn crash_and_reconnect(&self, crashes: usize, returns: usize) {
-        self.stop(crashes);
-        self.reconnect_and_say(returns, &format!("S{crashes} crashes, and S{returns} is back"));
-    }
-
-    /// Crashes a server and starts it again. The script says what it finds on its disk.
-    pub fn restart(&self, server: usize) {
-        self.stop(server);
-        labrt::sleep(STEP_PAUSE);
-        self.group().start_server(server);
-        self.group().connect_one(server);
-    }
-
-    /// Replaces a leader in a way that keeps all servers in the scene: it restarts as a follower,
-    /// and `next` times out first.
-    pub fn replace_leader(&self, leader: usize, next: usize) {
-        self.restart(leader);
-        self.say(leader, format!("S{leader} crashes and restarts, so it no longer leads"));
-        self.elect(next);
-    }
-}
-
-/// A link on which every request takes [`DELAY`] longer.
-pub fn delayed() -> LinkFaults {
-    LinkFaults { long_delay: 1.0, held_up: DELAY..=DELAY, ..LinkFaults::default() }
 }

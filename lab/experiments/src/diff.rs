@@ -1,4 +1,11 @@
-//! An edit as the reader sees it: whole lines of the file, before and after.
+//! Shows the reader how an experiment changes the code. An [`Edit`] may replace only a part of a
+//! line, such as `b && c`, but its diff has whole lines and names the function around them:
+//!
+//! ```text
+//! f.rs, in two:
+//! - let a = b && c;
+//! + let a = b;
+//! ```
 
 use anyhow::Result;
 use handout::edits::Edit;
@@ -18,13 +25,12 @@ pub fn applied(text: &str, edit: &Edit) -> Result<String> {
 /// The lines that the edit removes and adds, below a heading with the place in the file `path`.
 pub fn diff(path: &str, text: &str, edit: &Edit) -> Result<String> {
     let changed = applied(text, edit)?;
-    let [old, new] = [text, &changed].map(|text| Vec::from_iter(text.lines()));
+    let old: Vec<&str> = text.lines().collect();
+    let new: Vec<&str> = changed.lines().collect();
 
     // The edit is in one place, so the versions differ only between a common start and end.
-    let is_same = |(old, new): &(&&str, &&str)| old == new;
-    let common_start = old.iter().zip(&new).take_while(is_same).count();
-    let ends = old[common_start..].iter().rev().zip(new[common_start..].iter().rev());
-    let common_end = ends.take_while(is_same).count();
+    let common_start = common_prefix_length(&old, &new);
+    let common_end = common_suffix_length(&old[common_start..], &new[common_start..]);
 
     let removed = old[common_start..old.len() - common_end].iter().map(|line| ('-', *line));
     let added = new[common_start..new.len() - common_end].iter().map(|line| ('+', *line));
@@ -33,14 +39,22 @@ pub fn diff(path: &str, text: &str, edit: &Edit) -> Result<String> {
 
     let indent = lines.iter().map(|(_, line)| indentation(line)).min().unwrap_or(0);
     // The heading has no line number, so the book's quotations of it outlast other changes.
-    let mut text = match enclosing_function(&old[..common_start], indent) {
+    let mut output = match enclosing_function(&old[..common_start], indent) {
         Some(name) => format!("{path}, in {name}:\n"),
         None => format!("{path}:\n"),
     };
     for (sign, line) in lines {
-        text += &format!("{sign} {}\n", &line[indent..]);
+        output += &format!("{sign} {}\n", &line[indent..]);
     }
-    Ok(text)
+    Ok(output)
+}
+
+fn common_prefix_length(old: &[&str], new: &[&str]) -> usize {
+    old.iter().zip(new).take_while(|(old, new)| old == new).count()
+}
+
+fn common_suffix_length(old: &[&str], new: &[&str]) -> usize {
+    old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count()
 }
 
 fn indentation(line: &str) -> usize {
@@ -52,6 +66,8 @@ fn enclosing_function<'a>(above: &[&'a str], indent: usize) -> Option<&'a str> {
     let start = above
         .iter()
         .rposition(|line| indentation(line) < indent && function_name(line).is_some())?;
+
+    // The nearest function may have ended already, for example if the code is a field of a struct.
     let closing_brace = " ".repeat(indentation(above[start])) + "}";
     let has_ended = above[start..].contains(&closing_brace.as_str());
     if has_ended { None } else { function_name(above[start]) }

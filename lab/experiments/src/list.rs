@@ -1,5 +1,19 @@
-//! The files `lab/experiments/*.bugs`, which define the experiments. "Add an experiment" in
-//! maintenance/book.md describes their entries, and [`edits`] their syntax.
+//! Reads the definitions of the experiments from `lab/experiments/*.bugs`.
+//!
+//! ```text
+//! experiment NAME
+//!     design: the mistake, in a few words
+//!     chapter: docs/how-it-works/2-raft.md
+//!     test: PACKAGE TEST
+//!     fails with: a phrase for the cause & one for the harm
+//!     file: raft/src/raft.rs
+//!     - the correct code
+//!     + the wrong code
+//! ```
+//!
+//! The wrong code is compiled in behind a *switch*, which turns it on at run time. A scripted test
+//! of the same name, the *scene*, then provokes the failure and tells its *story*. "Add an
+//! experiment" in maintenance/book.md has the details, and [`edits`] describes the syntax.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +26,7 @@ const FOLDER: &str = "lab/experiments";
 
 const PROPERTIES: [&str; 5] = ["design", "chapter", "test", "seed", "fails with"];
 
-/// A wrong design, and the runs that show what is wrong with it. Its scene has its name.
+/// A wrong design, and the runs that show what is wrong with it.
 #[derive(Debug)]
 pub struct Experiment {
     pub name: String,
@@ -61,7 +75,7 @@ pub fn read(root: &Path) -> Result<Vec<Experiment>> {
     Ok(all)
 }
 
-/// Reads the text of one file.
+/// Parses one file. An entry `support NAME` adds its edits to the experiment just before it.
 pub fn parse(text: &str) -> Result<Vec<Experiment>> {
     let mut all: Vec<Experiment> = Vec::new();
     for entry in edits::parse(text, &["experiment", "support"])? {
@@ -81,29 +95,37 @@ pub fn parse(text: &str) -> Result<Vec<Experiment>> {
 /// Interprets the properties of an entry. All are required except for `seed`, which defaults to 1.
 fn parse_experiment(entry: Entry) -> Result<Experiment> {
     let Entry { text: name, properties, edits, .. } = entry;
-    if let Some((name, _)) = properties.iter().find(|(name, _)| !PROPERTIES.contains(&&**name)) {
-        bail!("there is no property `{name}`; use {}", PROPERTIES.join(", "));
+    for (key, _) in &properties {
+        let is_known = PROPERTIES.contains(&key.as_str());
+        ensure!(is_known, "there is no property `{key}`; use {}", PROPERTIES.join(", "));
     }
-
-    let value = |name: &str| {
-        let found = properties.iter().find(|(known, value)| known == name && !value.is_empty());
-        found.map(|(_, value)| value.as_str()).with_context(|| format!("`{name}:` is missing"))
-    };
     ensure!(!edits.is_empty(), "it changes nothing");
-    let (package, test) =
-        value("test")?.split_once(' ').context("`test:` needs a package and a test")?;
-    let seed = value("seed").map_or(Ok(1), str::parse).context("`seed:` needs a number")?;
-    let phrases = value("fails with")?.split(" & ");
 
+    let lab_test = parse_lab_test(&properties)?;
+    let phrases = value_of(&properties, "fails with")?.split(" & ");
     Ok(Experiment {
         name,
-        design: value("design")?.to_owned(),
-        chapter: value("chapter")?.to_owned(),
-        lab_test: LabTest { package: package.to_owned(), name: test.trim().to_owned(), seed },
-        fails_with: phrases.map(|words| words.trim().to_owned()).collect(),
+        design: value_of(&properties, "design")?.to_owned(),
+        chapter: value_of(&properties, "chapter")?.to_owned(),
+        lab_test,
+        fails_with: phrases.map(|phrase| phrase.trim().to_owned()).collect(),
         edits,
         support: Vec::new(),
     })
+}
+
+fn parse_lab_test(properties: &[(String, String)]) -> Result<LabTest> {
+    let test = value_of(properties, "test")?;
+    let (package, name) = test.split_once(' ').context("`test:` needs a package and a test")?;
+    let seed = value_of(properties, "seed").unwrap_or("1");
+    let seed = seed.parse().context("`seed:` needs a number")?;
+    Ok(LabTest { package: package.to_owned(), name: name.trim().to_owned(), seed })
+}
+
+/// The value of a property. An empty one counts as missing.
+fn value_of<'a>(properties: &'a [(String, String)], name: &str) -> Result<&'a str> {
+    let found = properties.iter().find(|(key, value)| key == name && !value.is_empty());
+    found.map(|(_, value)| value.as_str()).with_context(|| format!("`{name}:` is missing"))
 }
 
 #[cfg(test)]

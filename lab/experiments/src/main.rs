@@ -34,7 +34,7 @@ use anyhow::{Context as _, Result};
 use lab::options::{self, verdict};
 
 use crate::list::Experiment;
-use crate::run::Code;
+use crate::run::{Code, SceneRun};
 use crate::story::Story;
 use crate::workspace::Workspace;
 
@@ -70,8 +70,10 @@ fn execute(cli: &Cli) -> Result<bool> {
     if let Some(name) = &cli.name {
         let experiment = find(&all, name)?;
         demonstrate(experiment, &Workspace::build(&root, &all, &[experiment], &no_lab_tests)?)
-    } else if cli.check || cli.pages {
-        check_all(&root, &all, cli.check)
+    } else if cli.check {
+        check_all(&root, &all, Scope::ScenesAndLabTests)
+    } else if cli.pages {
+        check_all(&root, &all, Scope::Scenes)
     } else if cli.readme {
         readme::draw(&Workspace::build(&root, &all, &[], &no_lab_tests)?)?;
         Ok(true)
@@ -97,6 +99,7 @@ fn table(all: &[Experiment]) -> String {
 
 /// What the scene of an experiment has shown.
 struct SceneResult {
+    /// The lines that tell what happens with the wrong design.
     report: Vec<String>,
     /// How that differs from what the book says, if it does.
     discrepancy: Option<String>,
@@ -105,13 +108,13 @@ struct SceneResult {
 
 /// Runs the scene of an experiment with and without the change, and writes its page.
 fn run_scene(experiment: &Experiment, workspace: &Workspace) -> Result<SceneResult> {
-    let (correct, _) = run::scene(experiment, workspace, Code::Correct)?;
-    let (changed, run) = run::scene(experiment, workspace, Code::Changed)?;
+    let correct = run::scene(experiment, workspace, Code::Correct)?.story;
+    let SceneRun { story: changed, folder } = run::scene(experiment, workspace, Code::Changed)?;
     let correct_ending = correct.steps.last().map_or("", |step| &step.text);
 
-    let records = page::records(&changed, &run)?;
-    let discrepancy = discrepancy(experiment, &correct, &changed);
-    let discrepancy = discrepancy.or_else(|| page::misplaced_step(&changed, &records));
+    let records = page::read_trace(&changed, &folder)?;
+    let discrepancy = find_discrepancy(experiment, &correct, &changed)
+        .or_else(|| page::misplaced_step(&changed, &records));
     let page = page::write(experiment, workspace, &changed, records, correct_ending)?;
     Ok(SceneResult { report: report(&changed, correct_ending), discrepancy, page })
 }
@@ -151,11 +154,18 @@ fn demonstrate(experiment: &Experiment, workspace: &Workspace) -> Result<bool> {
     Ok(discrepancy.is_none())
 }
 
-/// Runs all scenes both ways, and `with_tests` their lab tests too. Returns whether they go as the
-/// book says.
-fn check_all(root: &Path, all: &[Experiment], with_tests: bool) -> Result<bool> {
+/// What [`check_all`] runs for each experiment.
+#[derive(Clone, Copy, PartialEq)]
+enum Scope {
+    Scenes,
+    ScenesAndLabTests,
+}
+
+/// Runs all experiments with and without their changes, and writes their pages. Returns whether
+/// they go as the book says.
+fn check_all(root: &Path, all: &[Experiment], scope: Scope) -> Result<bool> {
     let mut tested_packages = BTreeSet::new();
-    if with_tests {
+    if scope == Scope::ScenesAndLabTests {
         tested_packages.extend(all.iter().map(|experiment| experiment.lab_test.package.clone()));
     }
     let workspace = &Workspace::build(root, all, &Vec::from_iter(all), &tested_packages)?;
@@ -163,7 +173,7 @@ fn check_all(root: &Path, all: &[Experiment], with_tests: bool) -> Result<bool> 
     let mut failed = 0;
     for experiment in all {
         let mut problems = Vec::from_iter(run_scene(experiment, workspace)?.discrepancy);
-        if with_tests {
+        if scope == Scope::ScenesAndLabTests {
             problems.extend(lab_test_problem(experiment, workspace)?);
         }
         if problems.is_empty() {
@@ -178,20 +188,22 @@ fn check_all(root: &Path, all: &[Experiment], with_tests: bool) -> Result<bool> 
     Ok(failed == 0)
 }
 
-/// Runs the experiment's lab test, and objects unless it fails with the change and only with it.
+/// Runs the experiment's lab test, which must pass with the correct code and fail with the change.
+/// Returns a message if it does not.
 fn lab_test_problem(experiment: &Experiment, workspace: &Workspace) -> Result<Option<String>> {
     let test = &experiment.lab_test.name;
-    if let Some(report) = run::test(experiment, workspace, Code::Correct)? {
+    if let Some(report) = run::lab_test_failure(experiment, workspace, Code::Correct)? {
         return Ok(Some(format!("{test} fails without the change:\n{}", report.join("\n"))));
     }
-    if run::test(experiment, workspace, Code::Changed)?.is_none() {
+    if run::lab_test_failure(experiment, workspace, Code::Changed)?.is_none() {
         return Ok(Some(format!("{test} does not catch the change")));
     }
     Ok(None)
 }
 
 /// How the two stories of a scene differ from what the book says, if they do.
-fn discrepancy(experiment: &Experiment, correct: &Story, changed: &Story) -> Option<String> {
+fn find_discrepancy(experiment: &Experiment, correct: &Story, changed: &Story) -> Option<String> {
+    // The correct ending is left empty, so that an expected phrase cannot be found in it.
     let report_text = |story| report(story, "").join("\n");
     if correct.harm.is_some() {
         return Some(format!(
@@ -229,7 +241,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_expected_harm_is_no_surprise() {
+    fn anything_but_the_expected_harm_is_a_discrepancy() {
+        // This experiment expects the phrases "two leaders" and "votes twice".
         let experiment = &list::parse(list::tests::ENTRY).unwrap()[0];
         let story = |step: &str, harm: Option<&str>| Story {
             steps: vec![story::Step { text: step.to_owned(), ..story::Step::default() }],
@@ -238,7 +251,8 @@ mod tests {
         };
         let fine = story("S1 refuses", None);
         let harmed = story("votes twice", Some("two leaders"));
-        let discrepancy = |correct, changed| discrepancy(experiment, correct, changed);
+        let discrepancy = |correct, changed| find_discrepancy(experiment, correct, changed);
+
         assert_eq!(discrepancy(&fine, &harmed), None);
         assert!(discrepancy(&fine, &fine).unwrap().contains("harms nobody"));
         assert!(discrepancy(&harmed, &harmed).unwrap().contains("even without the change"));

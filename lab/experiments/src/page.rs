@@ -1,4 +1,5 @@
-//! The page of an experiment: the timeline of its scene, under the design and the change.
+//! Writes the web page of an experiment, which shows a wrong design, its change to the code, and
+//! the timeline of the scene in which it fails.
 //!
 //! A scene is a scripted run, which writes a [`Story`] with numbered steps. The page draws the
 //! run's trace with one lane for each node, and marks each step on the lane of its node.
@@ -10,7 +11,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use events::{Event, Record, rpc};
 use serde_json::json;
-use view::explain::Step;
+use view::explain;
 use view::trace::{Records, TRACE_FILE};
 
 use crate::list::Experiment;
@@ -20,9 +21,9 @@ use crate::workspace::Workspace;
 /// A scene polls its servers, so a step may be this many nanoseconds away from its event.
 const TOLERANCE_NANOS: u64 = 2_000_000;
 
-/// The events of a story, from the directory of its run.
-pub fn records(story: &Story, run: &Path) -> Result<Vec<Record>> {
-    let trace = run.join(TRACE_FILE);
+/// Reads the events that the simulator has recorded during a story.
+pub fn read_trace(story: &Story, run_folder: &Path) -> Result<Vec<Record>> {
+    let trace = run_folder.join(TRACE_FILE);
     let context = || format!("cannot read {}", trace.display());
     let records = Records::open(&trace).with_context(context)?;
     let mut records = records.collect::<Result<Vec<_>, _>>().with_context(context)?;
@@ -59,23 +60,36 @@ impl Activity {
     }
 }
 
-fn activities(records: &[Record]) -> Vec<Activity> {
-    // Only the first event of a call names its two ends.
-    let mut callers = BTreeMap::new();
-    let mut callees = BTreeMap::new();
+/// The two nodes of an RPC. Only its first event names them, so they are kept for the later ones.
+struct Endpoints {
+    caller: String,
+    callee: Option<String>,
+}
 
+impl Endpoints {
+    /// The node at which this event of the RPC happens.
+    fn node_of(&self, what: &rpc::What) -> Option<String> {
+        match what {
+            rpc::What::Delivered | rpc::What::Handled => self.callee.clone(),
+            _ => Some(self.caller.clone()),
+        }
+    }
+}
+
+/// The messages, starts, crashes and answers to clients in a trace.
+fn activities(records: &[Record]) -> Vec<Activity> {
+    let mut endpoints_by_call = BTreeMap::new();
     let mut activities = Vec::new();
     for record in records {
         let node = match &record.event {
-            Event::Rpc(events::Rpc { call, what }) => match what {
-                rpc::What::Sent { from, to, .. } => {
-                    callers.insert(call, from.to_string());
-                    callees.insert(call, to.as_deref().map(str::to_owned));
-                    Some(from.to_string())
-                }
-                rpc::What::Delivered | rpc::What::Handled => callees.get(call).cloned().flatten(),
-                _ => callers.get(call).cloned(),
-            },
+            Event::Rpc(events::Rpc { call, what: rpc::What::Sent { from, to, .. } }) => {
+                let callee = to.as_deref().map(str::to_owned);
+                endpoints_by_call.insert(call, Endpoints { caller: from.to_string(), callee });
+                Some(from.to_string())
+            }
+            Event::Rpc(events::Rpc { call, what }) => {
+                endpoints_by_call.get(call).and_then(|endpoints| endpoints.node_of(what))
+            }
             Event::Cluster(events::Cluster::Started { node })
             | Event::Cluster(events::Cluster::Crashed { node }) => Some(node.clone()),
             Event::Operation(events::Operation::Returned { clerk, .. }) => {
@@ -90,20 +104,33 @@ fn activities(records: &[Record]) -> Vec<Activity> {
     activities
 }
 
-/// The data of the page of a story. The first step that contains the words `cause` is marked.
-pub fn data(title: String, story: &Story, records: Vec<Record>, cause: Option<&str>) -> String {
-    let mut explanation = view::explain::Story::default();
-    explanation.title = "what happens".to_owned();
-    let steps = story.steps.iter();
-    explanation.steps =
-        steps.map(|step| Step::new(step.t, vec![step.node.clone()], step.text.clone())).collect();
-    explanation.cause =
-        cause.and_then(|words| explanation.steps.iter().position(|step| step.text.contains(words)));
-
+/// The data from which the page's script draws the timeline. The first step that contains the
+/// phrase `cause` is marked as the cause of the failure.
+pub fn timeline_json(
+    title: String,
+    story: &Story,
+    records: Vec<Record>,
+    cause: Option<&str>,
+) -> String {
     let mut run = view::Run::default();
     run.title = title;
-    run.story = Some(explanation);
-    view::page::data(&run, records.into_iter(), 0, view::page::LIMIT)
+    run.story = Some(to_explanation(story, cause));
+    let missing_events = 0;
+    view::page::data(&run, records.into_iter(), missing_events, view::page::LIMIT)
+}
+
+/// Converts a story to the type with which the viewer explains failed tests.
+fn to_explanation(story: &Story, cause: Option<&str>) -> explain::Story {
+    let mut explanation = explain::Story::default();
+    explanation.title = "what happens".to_owned();
+    for step in &story.steps {
+        let nodes = vec![step.node.clone()];
+        explanation.steps.push(explain::Step::new(step.t, nodes, step.text.clone()));
+    }
+    if let Some(phrase) = cause {
+        explanation.cause = explanation.steps.iter().position(|step| step.text.contains(phrase));
+    }
+    explanation
 }
 
 /// Writes `target/experiments/NAME.html`, which needs no other file. `correct_ending` says how the
@@ -116,10 +143,14 @@ pub fn write(
     correct_ending: &str,
 ) -> Result<PathBuf> {
     let title = format!("Wrong design: {}", experiment.design);
-    let data = data(title, story, records, experiment.fails_with.first().map(String::as_str));
+    let cause = experiment.fails_with.first().map(String::as_str);
+    let data = timeline_json(title, story, records, cause);
 
     let chapter = workspace.root.join(&experiment.chapter);
     let text = fs::read_to_string(&chapter).with_context(|| experiment.chapter.clone())?;
+    let chapter_title = text.lines().next().unwrap_or_default().trim_start_matches("# ");
+
+    // tester/view/src/page/lesson.js reads these fields.
     let lesson = json!({
         "change": workspace.diff(&experiment.edits)?,
         "support": workspace.diff(&experiment.support)?,
@@ -128,7 +159,7 @@ pub fn write(
         "logsAt": story.logs.as_ref().map(|(t, _)| t),
         "end": story.end,
         "cuts": story.cuts,
-        "chapter": text.lines().next().unwrap_or_default().trim_start_matches("# "),
+        "chapter": chapter_title,
         // scripts/book.py points this at the chapter in the site.
         "link": chapter,
     });

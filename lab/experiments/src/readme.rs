@@ -1,5 +1,8 @@
-//! Draws the README's timeline. Its scene takes the key, the value and the leaders from the output
-//! of `make example` that the README quotes, so that the picture shows the example above it.
+//! Draws the README's timeline: runs a *scene*, which is a script for a simulated cluster, renders
+//! its trace as a web page, and lets Chromium take a screenshot.
+//!
+//! The scene takes the key, the value and the leaders from the output of `make example` that the
+//! README quotes, so that the picture shows the example above it.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -54,11 +57,11 @@ pub fn draw(workspace: &Workspace) -> Result<()> {
 
 /// Runs the scene with its files in the folder `runs`, and returns the HTML of its timeline.
 fn render_scene(workspace: &Workspace, runs: &Path, example: &Value) -> Result<String> {
-    let variable = (story::EXAMPLE, example.to_string());
-    let (story, run) = run::scene_with("readme", workspace, runs, variable)?;
+    let variable = run::EnvVar { name: story::EXAMPLE, value: example.to_string() };
+    let run::SceneRun { story, folder } = run::named_scene("readme", workspace, runs, variable)?;
 
-    let records = page::records(&story, &run)?;
-    let data = page::data(String::new(), &story, records, None);
+    let records = page::read_trace(&story, &folder)?;
+    let data = page::timeline_json(String::new(), &story, records, None);
     let lesson = json!({ "end": story.end, "cuts": [], "logsAt": null });
     let html = view::page::lesson(&data, &lesson.to_string());
     Ok(html.replacen("</head>", &format!("{STYLE}</head>"), 1))

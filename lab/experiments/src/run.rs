@@ -1,6 +1,6 @@
 //! One run of an experiment's scene or lab test, with its change or without.
 //!
-//! Both versions of the code are in the same binary, and the environment [`VARIABLE`] chooses one.
+//! Both versions of the code are in the same test binary, and an environment variable chooses one.
 //! A scene is a scripted test, which saves what happened as a [`Story`].
 
 use std::fs;
@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use handout::plant::VARIABLE;
 use lab::worker::report_key;
 use runner::protocol::Line;
 
@@ -16,38 +15,55 @@ use crate::list::{Experiment, LabTest};
 use crate::story::{self, Story};
 use crate::workspace::{SCENES, Workspace};
 
-/// Variables with which the user may have asked for other runs than those that the book describes.
-const CHOICES: [&str; 3] = ["LAB_DISK", "LAB_LOAD", "LAB_RULES"];
+/// Settings in the user's environment that would make a run differ from the one in the book.
+const IGNORED_VARIABLES: [&str; 3] = ["LAB_DISK", "LAB_LOAD", "LAB_RULES"];
+
+/// Any seed would do, because a scene leaves nothing to chance.
+const SCENE_SEED: &str = "1";
 
 /// The code that a run uses.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Code {
     Correct,
+    /// With the experiment's wrong design.
     Changed,
 }
 
-/// Runs the scene of an experiment. Returns its story, and the directory with its trace.
-pub fn scene(
-    experiment: &Experiment,
-    workspace: &Workspace,
-    code: Code,
-) -> Result<(Story, PathBuf)> {
-    let name = &experiment.name;
-    let runs = workspace.folder.join("runs").join(name).join(format!("{code:?}").to_lowercase());
-    scene_with(name, workspace, &runs, switch(experiment, workspace, code))
+/// An environment variable for the process of a test.
+pub struct EnvVar {
+    pub name: &'static str,
+    pub value: String,
 }
 
-/// Runs the scene with this name, with one further variable. Its files go below `runs`.
-pub fn scene_with(
+/// What a scene leaves behind.
+pub struct SceneRun {
+    pub story: Story,
+    /// The directory with the trace of the run.
+    pub folder: PathBuf,
+}
+
+/// Runs the scene of an experiment.
+pub fn scene(experiment: &Experiment, workspace: &Workspace, code: Code) -> Result<SceneRun> {
+    let name = &experiment.name;
+    let subfolder = match code {
+        Code::Correct => "correct",
+        Code::Changed => "changed",
+    };
+    let runs = workspace.folder.join("runs").join(name).join(subfolder);
+    named_scene(name, workspace, &runs, switch(experiment, workspace, code))
+}
+
+/// Runs any scene, even one that belongs to no experiment. Its files go below `runs`.
+pub fn named_scene(
     name: &str,
     workspace: &Workspace,
     runs: &Path,
-    variable: Variable,
-) -> Result<(Story, PathBuf)> {
+    variable: EnvVar,
+) -> Result<SceneRun> {
     let mut command = workspace.test(SCENES, &name.replace('-', "_"))?.command();
-    prepare(&mut command, variable, runs);
+    set_environment(&mut command, variable, runs);
     // A replay writes the trace even though the run passes.
-    command.env("LAB_SEED", "1").env("LAB_REPLAY", "1");
+    command.env("LAB_SEED", SCENE_SEED).env("LAB_REPLAY", "1");
 
     let output = command.output().with_context(|| format!("cannot start the scene {name}"))?;
     ensure!(
@@ -57,33 +73,40 @@ pub fn scene_with(
         String::from_utf8_lossy(&output.stderr)
     );
 
-    let folder = runs.join("scene-1");
-    let path = folder.join(story::FILE);
-    let context = || format!("cannot read {}", path.display());
-    let text = fs::read_to_string(&path).with_context(context)?;
-    Ok((serde_json::from_str(&text).with_context(context)?, folder))
+    // The test runner names the directory of a run after the test and its seed.
+    let folder = runs.join(format!("scene-{SCENE_SEED}"));
+    Ok(SceneRun { story: read_story(&folder.join(story::FILE))?, folder })
 }
 
-/// Runs the lab test of an experiment. Returns its report if it fails.
-pub fn test(
+fn read_story(path: &Path) -> Result<Story> {
+    let context = || format!("cannot read {}", path.display());
+    let text = fs::read_to_string(path).with_context(context)?;
+    serde_json::from_str(&text).with_context(context)
+}
+
+/// Runs the lab test of an experiment. Returns the lines of its report, or `None` if it passes.
+pub fn lab_test_failure(
     experiment: &Experiment,
     workspace: &Workspace,
     code: Code,
 ) -> Result<Option<Vec<String>>> {
     let LabTest { package, name, seed } = &experiment.lab_test;
+    // The test marks its machine-readable lines with this key, to set them apart from other output.
     let key = report_key();
     let mut command = workspace.test(package, name)?.command();
     let runs = workspace.folder.join("runs").join(&experiment.name);
-    prepare(&mut command, switch(experiment, workspace, code), &runs);
+    set_environment(&mut command, switch(experiment, workspace, code), &runs);
     command.env("LAB_SEED", seed.to_string()).env("LAB_REPORT", &key);
 
     let output = command.output().with_context(|| format!("cannot start the test {name}"))?;
     let stdout = String::from_utf8_lossy(&output.stdout);
     for line in stdout.lines().filter_map(|line| Line::parse(&key, line)) {
-        if let Line::TestEnded { passed, failures, .. } = line
-            && (passed || !failures.is_empty())
-        {
-            return Ok(failures.into_iter().next().map(|failed| failed.report));
+        let Line::TestEnded { passed, failures, .. } = line else { continue };
+        if let Some(failure) = failures.into_iter().next() {
+            return Ok(Some(failure.report));
+        }
+        if passed {
+            return Ok(None);
         }
     }
 
@@ -91,21 +114,19 @@ pub fn test(
     bail!("{}: the test {name} gave no verdict ({}):\n{stderr}", experiment.name, output.status)
 }
 
-/// The name and the value of an environment variable.
-type Variable = (&'static str, String);
-
 /// The variable that turns the change of an experiment on or off.
-fn switch(experiment: &Experiment, workspace: &Workspace, code: Code) -> Variable {
-    match code {
-        Code::Correct => (VARIABLE, String::new()),
-        Code::Changed => (VARIABLE, workspace.switch(experiment).to_string()),
-    }
+fn switch(experiment: &Experiment, workspace: &Workspace, code: Code) -> EnvVar {
+    let value = match code {
+        Code::Correct => String::new(),
+        Code::Changed => workspace.switch(experiment).to_string(),
+    };
+    EnvVar { name: handout::plant::VARIABLE, value }
 }
 
-/// Sets a variable, and the directory for the files of the run.
-fn prepare(command: &mut Command, (name, value): Variable, runs: &Path) {
-    for variable in CHOICES {
-        command.env_remove(variable);
+/// Hides the user's settings from a test, and gives it `variable` and a directory for its files.
+fn set_environment(command: &mut Command, variable: EnvVar, runs: &Path) {
+    for name in IGNORED_VARIABLES {
+        command.env_remove(name);
     }
-    command.env(name, value).env("LAB_RUNS", runs);
+    command.env(variable.name, variable.value).env("LAB_RUNS", runs);
 }

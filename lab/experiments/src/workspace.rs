@@ -1,5 +1,7 @@
-//! The workspace in which the experiments run: the handout with the model solutions, as for `make
-//! test-solutions`, with the changes of all experiments behind switches, and with their scenes.
+//! Generates and builds the cargo workspace in which the experiments run.
+//!
+//! It begins as the students' copy of the labs with our model solutions filled in, as for `make
+//! test-solutions`. All experiments are then added to it, so that one build serves them all.
 //!
 //! An experiment's *edits* are its wrong design. They are *planted*: compiled in, but active only
 //! if their numbered *switch* is turned on at run time. Its *support* is further edits, which
@@ -27,9 +29,9 @@ const PROFILE_SETTINGS: [&str; 3] = ["opt-level=0", "debug=false", "incremental=
 pub const SCENES: &str = "scenes";
 
 /// The sources of that package, relative to the repository.
-const SOURCES: &str = "lab/experiments/scenes";
+const SCENE_SOURCES: &str = "lab/experiments/scenes";
 
-const MANIFEST: &str = r#"[package]
+const SCENES_MANIFEST: &str = r#"[package]
 name = "scenes"
 version.workspace = true
 edition.workspace = true
@@ -60,6 +62,12 @@ const HOOKS: [(&str, &str); 2] = [
     ("hooks/machine.rs", "kvraft/src/versioned/machine.rs"),
 ];
 
+/// The files of a workspace in memory, by their relative paths.
+type Files = BTreeMap<PathBuf, File>;
+
+/// The texts of Rust files by their relative paths, which is the form that [`plant`] works on.
+type Texts = BTreeMap<String, String>;
+
 /// The generated workspace, once it is built.
 pub struct Workspace {
     /// The repository.
@@ -67,7 +75,7 @@ pub struct Workspace {
     /// `target/experiments`.
     pub folder: PathBuf,
     /// The files without any change.
-    original: BTreeMap<PathBuf, File>,
+    original: Files,
     /// The names of all experiments. The position of a name is the number of its switch.
     switches: Vec<String>,
     built: Built,
@@ -90,10 +98,12 @@ impl Workspace {
         let copy = folder.join("workspace");
 
         let original = handout::solutions::in_handout(root)?;
-        let mut files = planted(&original, all, wanted)?;
+        let mut files = plant_experiments(&original, all, wanted)?;
         add_scenes(root, &mut files)?;
         handout::write_tree(&files, &copy)?;
-        // The copy shares the target folder, in which its dependencies are compiled already.
+
+        // The copy shares our target folder, in which its dependencies are compiled already. Its
+        // packages need versions of their own, or cargo would confuse them with the originals.
         mark_versions(&copy, "experiments")?;
 
         let mut command = build_command(&files, packages);
@@ -108,7 +118,8 @@ impl Workspace {
     pub fn test(&self, package: &str, name: &str) -> Result<Test> {
         let mut binaries = self.built.binaries.clone();
         binaries.retain(|binary| binary.package == package);
-        let tests = Selection::Workspace.tests(&binaries, Some(name), true)?;
+        let for_sweep = true; // like a sweep over many seeds, we need tests that take a seed
+        let tests = Selection::Workspace.tests(&binaries, Some(name), for_sweep)?;
         let test = tests.into_iter().find(|test| test.name() == name);
         test.with_context(|| format!("{package} has no test {name}"))
     }
@@ -130,7 +141,7 @@ impl Workspace {
 }
 
 /// The command that builds the scenes and the lab tests of `packages`, in a workspace of `files`.
-fn build_command(files: &BTreeMap<PathBuf, File>, packages: &BTreeSet<String>) -> Command {
+fn build_command(files: &Files, packages: &BTreeSet<String>) -> Command {
     let mut command = cargo();
     command.args(["test", "--no-run", "--test", "lab"]);
     command.arg("--message-format=json-render-diagnostics");
@@ -147,20 +158,20 @@ fn build_command(files: &BTreeMap<PathBuf, File>, packages: &BTreeSet<String>) -
 
 /// The files with the changes of all experiments. If the reader has edited the lines that an
 /// experiment changes, it is left out, which is an error only if it is `wanted`.
-fn planted(
-    original: &BTreeMap<PathBuf, File>,
+fn plant_experiments(
+    original: &Files,
     all: &[Experiment],
     wanted: &[&Experiment],
-) -> Result<BTreeMap<PathBuf, File>> {
+) -> Result<Files> {
     let sources = original.iter().filter(|(path, _)| path.extension() == Some("rs".as_ref()));
-    let mut texts: BTreeMap<String, String> =
+    let mut texts: Texts =
         sources.map(|(path, file)| (path.display().to_string(), file.text().to_owned())).collect();
 
     // An experiment that is left out keeps its place, because that is the number of its switch.
     let mut switches: Vec<(&str, &[Edit])> = Vec::new();
     for experiment in all {
         let name = experiment.name.as_str();
-        match apply_support(&texts, experiment) {
+        match check_edits(&texts, experiment).and_then(|()| apply_support(&texts, experiment)) {
             Ok(changed) => {
                 texts.extend(changed);
                 switches.push((name, &experiment.edits));
@@ -181,17 +192,18 @@ fn planted(
     Ok(files)
 }
 
-/// The texts that the support of an experiment changes. Fails unless all its edits fit.
-fn apply_support(
-    texts: &BTreeMap<String, String>,
-    experiment: &Experiment,
-) -> Result<BTreeMap<String, String>> {
-    let text_of = |edit: &Edit| texts.get(&edit.file).cloned().unwrap_or_default();
+/// Fails unless the sources still have the code that the experiment's edits replace.
+fn check_edits(texts: &Texts, experiment: &Experiment) -> Result<()> {
     for edit in &experiment.edits {
-        locate(&text_of(edit), edit)?;
+        locate(texts.get(&edit.file).map_or("", String::as_str), edit)?;
     }
+    Ok(())
+}
 
-    let mut changed = BTreeMap::new();
+/// Returns new versions of those files that the support of an experiment changes.
+fn apply_support(texts: &Texts, experiment: &Experiment) -> Result<Texts> {
+    let text_of = |edit: &Edit| texts.get(&edit.file).cloned().unwrap_or_default();
+    let mut changed = Texts::new();
     for edit in &experiment.support {
         let text = changed.entry(edit.file.clone()).or_insert_with(|| text_of(edit));
         *text = diff::applied(text, edit)?;
@@ -200,27 +212,44 @@ fn apply_support(
 }
 
 /// Adds the package of the scenes to the workspace, and their hooks to the model solutions.
-fn add_scenes(root: &Path, files: &mut BTreeMap<PathBuf, File>) -> Result<()> {
-    let sources = root.join(SOURCES);
-    let read = |path: &Path| fs::read(path).with_context(|| path.display().to_string());
-    for entry in fs::read_dir(&sources).context(SOURCES)? {
-        let (name, source) = entry.map(|entry| (entry.file_name(), entry.path()))?;
+fn add_scenes(root: &Path, files: &mut Files) -> Result<()> {
+    let sources = root.join(SCENE_SOURCES);
+    copy_scenes_package(&sources, files)?;
+    append_hooks(&sources, files)?;
+    list_scenes_as_member(files)
+}
+
+fn copy_scenes_package(sources: &Path, files: &mut Files) -> Result<()> {
+    for entry in fs::read_dir(sources).context(SCENE_SOURCES)? {
+        let entry = entry?;
+        let source = entry.path();
         if source.extension().is_some_and(|extension| extension == "rs") {
-            files.insert(Path::new(SCENES).join(name), File { bytes: read(&source)?, source });
+            let path = Path::new(SCENES).join(entry.file_name());
+            files.insert(path, File { bytes: read(&source)?, source });
         }
     }
-    let manifest = File { source: file!().into(), bytes: MANIFEST.into() };
+    let manifest = File { source: file!().into(), bytes: SCENES_MANIFEST.into() };
     files.insert(Path::new(SCENES).join("Cargo.toml"), manifest);
+    Ok(())
+}
 
+fn append_hooks(sources: &Path, files: &mut Files) -> Result<()> {
     for (hook, path) in HOOKS {
         let file = files.get_mut(Path::new(path)).context(path)?;
         file.bytes.extend(read(&sources.join(hook))?);
     }
+    Ok(())
+}
 
+fn list_scenes_as_member(files: &mut Files) -> Result<()> {
     let workspace = files.get_mut(Path::new("Cargo.toml")).context("Cargo.toml")?;
     let members = format!("\nmembers = [\"{SCENES}\",");
     workspace.bytes = workspace.text().replacen("\nmembers = [", &members, 1).into_bytes();
     Ok(())
+}
+
+fn read(path: &Path) -> Result<Vec<u8>> {
+    fs::read(path).with_context(|| path.display().to_string())
 }
 
 /// The name of the package, if the file is its manifest.
@@ -242,7 +271,7 @@ mod tests {
         let root = handout::root().unwrap();
         let all = crate::list::read(&root).unwrap();
         let original = handout::solutions::in_handout(&root).unwrap();
-        let mut files = planted(&original, &all, &Vec::from_iter(&all)).unwrap();
+        let mut files = plant_experiments(&original, &all, &Vec::from_iter(&all)).unwrap();
         add_scenes(&root, &mut files).unwrap();
 
         // Each experiment also needs its chapter, and a scene of its name.
@@ -264,12 +293,14 @@ mod tests {
         let term_check = " && state.term_at(quorum_index) == Some(state.term)";
         raft.bytes = raft.text().replace(term_check, "").into_bytes();
 
+        // The experiment that changes the same line can no longer run.
         let (touched, others): (Vec<_>, Vec<_>) =
             all.iter().partition(|candidate| candidate.name == "figure-8");
-        let error = planted(&files, &all, &touched).err().unwrap().to_string();
+        let error = plant_experiments(&files, &all, &touched).err().unwrap().to_string();
         assert!(error.starts_with("figure-8 cannot make its change"), "{error}");
 
-        let planted = planted(&files, &all, &others).unwrap();
+        // All others are still planted, and their switches keep their numbers.
+        let planted = plant_experiments(&files, &all, &others).unwrap();
         for (switch, Experiment { name, edits, .. }) in all.iter().enumerate() {
             let text = planted[Path::new(&edits[0].file)].text();
             assert_eq!(text.contains(&format!("on({switch})")), name != "figure-8", "{name}");
