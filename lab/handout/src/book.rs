@@ -1,4 +1,4 @@
-//! The edition of the book that students can read while they do the labs.
+//! The edition of the book that goes into a *handout*, the students' copy of the labs.
 //!
 //! It is made from the same pages as the full one, by leaving out:
 //!
@@ -37,7 +37,7 @@ const NOTE: &str = "\
 
 /// Whether the file is a page of the book that needs [`without_solutions`].
 pub(crate) fn is_page(path: &str) -> bool {
-    path == GLOSSARY || path.starts_with(CHAPTERS) && path.ends_with(".md")
+    path == GLOSSARY || (path.starts_with(CHAPTERS) && path.ends_with(".md"))
 }
 
 /// The page at `path` as a handout has it. `has` says whether the handout has a file or a folder.
@@ -54,29 +54,35 @@ pub(crate) fn without_solutions(
 
     let mut kept: Vec<String> = Vec::new();
     for block in blocks(&remove_marked_solutions(page)?) {
-        let text = if block.starts_with("```console\n$ make experiment") {
-            report_alone(&block)
-        } else if block.starts_with("```") {
-            adapt_code(&block)
-        } else if block.starts_with('|') {
-            adapt_table(&block, &is_dead_link)
-        } else if let Some(list) = block.strip_prefix("- ") {
-            adapt_list(list, &is_dead_link)?
-        } else {
-            adapt_prose(&block, "", &is_dead_link)?
-        };
+        let text = adapt_block(&block, &is_dead_link)?;
         if !text.is_empty() {
             kept.push(text);
         }
     }
 
     if path != GLOSSARY {
-        kept.insert(kept.len().min(1), NOTE.to_owned());
+        let after_title = kept.len().min(1);
+        kept.insert(after_title, NOTE.to_owned());
     }
     Ok(kept.join("\n\n") + "\n")
 }
 
-fn is_unavailable(text: &str) -> bool {
+/// The students' version of one of the [`blocks`] of a page. It is empty if nothing remains.
+fn adapt_block(block: &str, is_dead_link: &impl Fn(&str) -> bool) -> Result<String> {
+    if block.starts_with("```console\n$ make experiment") {
+        Ok(experiment_report(block))
+    } else if block.starts_with("```") {
+        Ok(adapt_code(block))
+    } else if block.starts_with('|') {
+        Ok(adapt_table(block, is_dead_link))
+    } else if let Some(list) = block.strip_prefix("- ") {
+        adapt_list(list, is_dead_link)
+    } else {
+        adapt_prose(block, "", is_dead_link)
+    }
+}
+
+fn has_unavailable_command(text: &str) -> bool {
     UNAVAILABLE_COMMANDS.iter().any(|command| text.contains(command))
 }
 
@@ -96,11 +102,10 @@ fn remove_marked_solutions(page: &str) -> Result<String> {
             ("<!-- solution -->" | "<!-- /solution -->" | "<!-- instead", _) => {
                 bail!("line {number}: `{line}` is out of place; see maintenance/book.md")
             }
-            (_, Some(_)) => {}
-            _ if line.starts_with("<!--") => {
-                let quoted = line.strip_prefix("<!-- excerpt ").unwrap_or_default();
+            (_, Some(_)) => {} // a line of a solution
+            (_, None) if line.starts_with("<!--") => {
                 ensure!(
-                    !SOLUTIONS.iter().any(|folder| quoted.starts_with(folder)),
+                    !introduces_solution_excerpt(line),
                     "line {number}: put this excerpt between `<!-- solution -->` and \
                      `<!-- /solution -->`, with the text that refers to it"
                 );
@@ -111,7 +116,7 @@ fn remove_marked_solutions(page: &str) -> Result<String> {
                 }
                 text.push('\n');
             }
-            _ => text.extend([line, "\n"]),
+            (_, None) => text.extend([line, "\n"]),
         }
     }
 
@@ -119,6 +124,12 @@ fn remove_marked_solutions(page: &str) -> Result<String> {
         bail!("line {number}: this solution has no `<!-- /solution -->`");
     }
     Ok(text)
+}
+
+/// Whether this comment, such as `<!-- excerpt solutions/a.rs -->`, precedes code of a solution.
+fn introduces_solution_excerpt(comment: &str) -> bool {
+    let Some(path) = comment.strip_prefix("<!-- excerpt ") else { return false };
+    SOLUTIONS.iter().any(|folder| path.starts_with(folder))
 }
 
 /// The paragraphs, lists, tables and code blocks of a page.
@@ -129,7 +140,9 @@ fn blocks(page: &str) -> Vec<String> {
 
     // The extra empty line ends the last block.
     for line in page.lines().chain([""]) {
-        is_code ^= line.starts_with("```");
+        if line.starts_with("```") {
+            is_code = !is_code;
+        }
         if is_code || !line.is_empty() {
             block.push(line);
         } else if !block.is_empty() {
@@ -140,7 +153,7 @@ fn blocks(page: &str) -> Vec<String> {
 }
 
 /// An experiment's output without the command, the change, and the lines that name files.
-fn report_alone(block: &str) -> String {
+fn experiment_report(block: &str) -> String {
     const UNWANTED_STARTS: [&str; 5] = ["+", "-", "Running ", "explained in:", "page:"];
     let is_unwanted = |line: &&str| UNWANTED_STARTS.iter().any(|start| line.starts_with(start));
 
@@ -156,7 +169,8 @@ fn report_alone(block: &str) -> String {
 
 /// A code block without the commands that the handout lacks.
 fn adapt_code(block: &str) -> String {
-    let lines = block.lines().filter(|line| !(line.starts_with("$ ") && is_unavailable(line)));
+    let lines =
+        block.lines().filter(|line| !(line.starts_with("$ ") && has_unavailable_command(line)));
     lines.collect::<Vec<_>>().join("\n")
 }
 
@@ -174,14 +188,16 @@ fn adapt_list(list: &str, is_dead_link: &impl Fn(&str) -> bool) -> Result<String
 
 /// A table without its column of experiments, and with plain text in the place of dead links.
 fn adapt_table(block: &str, is_dead_link: &impl Fn(&str) -> bool) -> String {
-    let has_experiments =
-        block.lines().next().is_some_and(|header| header.ends_with("| experiment |"));
-    let row = |line: &str| match line.trim_end_matches('|').rfind('|') {
-        Some(last) if has_experiments => line[..=last].to_owned(),
-        _ => line.to_owned(),
-    };
-    let rows: Vec<String> = block.lines().map(row).collect();
-    unlink(&rows.join("\n"), is_dead_link)
+    let mut rows: Vec<&str> = block.lines().collect();
+    if rows.first().is_some_and(|header| header.ends_with("| experiment |")) {
+        rows = rows.into_iter().map(without_last_cell).collect();
+    }
+    remove_dead_links(&rows.join("\n"), is_dead_link)
+}
+
+/// `| a | b |` becomes `| a |`.
+fn without_last_cell(row: &str) -> &str {
+    row.trim_end_matches('|').rfind('|').map_or(row, |border| &row[..=border])
 }
 
 /// A paragraph or an item of a list, without dead links and without the asides that lead nowhere.
@@ -193,21 +209,21 @@ fn adapt_prose(block: &str, indent: &str, is_dead_link: &impl Fn(&str) -> bool) 
     let mut kept = Vec::new();
     let mut has_dropped = false;
     for sentence in words.split_inclusive(ends_sentence).map(|words| words.join(" ")) {
-        let unlinked = unlink(&sentence, is_dead_link);
+        let unlinked = remove_dead_links(&sentence, is_dead_link);
         let is_aside = sentence.starts_with('(') && sentence.ends_with(')');
-        if is_aside && (is_unavailable(&sentence) || unlinked != sentence) {
+        if is_aside && (has_unavailable_command(&sentence) || unlinked != sentence) {
             has_dropped = true;
             continue;
         }
         ensure!(
-            !is_unavailable(&sentence),
+            !has_unavailable_command(&sentence),
             "handouts lack the command in this sentence, so put it in parentheses, or between \
              `<!-- solution -->` and `<!-- /solution -->`: {sentence}"
         );
         kept.push(unlinked);
     }
 
-    Ok(if has_dropped { wrap(&kept, indent) } else { unlink(block, is_dead_link) })
+    Ok(if has_dropped { wrap(&kept, indent) } else { remove_dead_links(block, is_dead_link) })
 }
 
 /// Joins sentences into lines of at most [`LINE_WIDTH`], and indents all lines but the first.
@@ -229,20 +245,21 @@ fn wrap(sentences: &[String], indent: &str) -> String {
     text
 }
 
-/// Replaces each dead link with its label.
-fn unlink(text: &str, is_dead_link: &impl Fn(&str) -> bool) -> String {
+/// Replaces each dead link `[label](address)` with its label.
+fn remove_dead_links(text: &str, is_dead_link: &impl Fn(&str) -> bool) -> String {
     let mut result = String::new();
     let mut rest = text;
-    while let Some((before, after)) = rest.split_once("](")
-        && let Some((start, label)) = before.rsplit_once('[')
-        && let Some((address, end)) = after.split_once(')')
+    while let Some((left, right)) = rest.split_once("](")
+        && let Some((before_link, label)) = left.rsplit_once('[')
+        && let Some((address, after_link)) = right.split_once(')')
     {
+        result += before_link;
         if is_dead_link(address) {
-            result.extend([start, label]);
+            result += label;
         } else {
-            result.push_str(&rest[..rest.len() - end.len()]);
+            result.extend(["[", label, "](", address, ")"]);
         }
-        rest = end;
+        rest = after_link;
     }
     result + rest
 }

@@ -1,5 +1,7 @@
-//! Tells comments from code, so that cuts and planted bugs can match code without depending on how
-//! the comments around it are worded.
+//! Tells comments from code.
+//!
+//! The rules that remove a solution or plant a bug find their place by quoting code. They search a
+//! copy of the file in which comments are blanked out, so that rewording a comment breaks no rule.
 
 /// `text` with each byte of its line comments replaced by a space, so that positions stay valid.
 /// The name of `file` decides what a comment is: Rust and TOML have them, other files do not.
@@ -10,45 +12,55 @@ pub(crate) fn blanked(file: &str, text: &str) -> String {
     let mut offset = 0;
     // This loop sees every byte of most sources, in an unoptimised build, so it calls nothing for
     // the ordinary ones.
-    while let [first, rest @ ..] = &code[offset..] {
-        let is_comment = match first {
-            b'/' => is_rust && matches!(rest, [b'/', ..]),
-            b'#' => is_toml && (offset == 0 || code[offset - 1] == b'\n'),
-            _ => false,
+    loop {
+        offset += match &code[offset..] {
+            [] => break,
+            [b'/', b'/', ..] if is_rust => blank_line(&mut code[offset..]),
+            // In TOML, only comments that begin in the first column are recognised.
+            [b'#', ..] if is_toml && (offset == 0 || code[offset - 1] == b'\n') => {
+                blank_line(&mut code[offset..])
+            }
+            // Literals are skipped as a whole, because `//` in a string begins no comment.
+            [b'"', ..] if is_rust => string_length(&text[offset..]).unwrap_or(1),
+            [b'r', b'"' | b'#', ..] if is_rust => raw_string_length(&text[offset..]).unwrap_or(1),
+            [b'\'', ..] if is_rust => quote_character_length(&text[offset..]).unwrap_or(1),
+            _ => 1,
         };
-        if is_comment {
-            let length = text[offset..].find('\n').unwrap_or(text.len() - offset);
-            code[offset..offset + length].fill(b' ');
-            offset += length;
-        } else if is_rust && matches!((first, rest), (b'"' | b'\'', _) | (b'r', [b'"' | b'#', ..]))
-        {
-            offset += literal_length(&text[offset..]).unwrap_or(1);
-        } else {
-            offset += 1;
-        }
     }
     String::from_utf8(code).expect("only whole characters were replaced")
 }
 
-/// The length of the string literal at the start of `text`, in which `//` begins no comment. The
-/// two character literals with a double quote count too, because they begin no string.
-fn literal_length(text: &str) -> Option<usize> {
-    if let Some(quote) = ["'\"'", "'\\\"'"].iter().find(|quote| text.starts_with(**quote)) {
-        return Some(quote.len());
+/// Overwrites `code` with spaces up to the end of its first line. Returns the number of spaces.
+fn blank_line(code: &mut [u8]) -> usize {
+    let mut length = 0;
+    while length < code.len() && code[length] != b'\n' {
+        code[length] = b' ';
+        length += 1;
     }
+    length
+}
 
-    if let Some(raw) = text.strip_prefix('r') {
-        // A raw string ends at a quote that is followed by as many hashes as it began with.
-        let body = raw.trim_start_matches('#').strip_prefix('"')?;
-        let hashes = &raw[..raw.len() - body.len() - 1];
-        let closing = format!("\"{hashes}");
-        let opening_length = text.len() - body.len();
-        return Some(opening_length + body.find(&closing)? + closing.len());
-    }
+/// The length of `'"'` or `'\"'` at the start of `text`. These are the only character literals that
+/// matter, because their double quote could be mistaken for the start of a string.
+fn quote_character_length(text: &str) -> Option<usize> {
+    [r#"'"'"#, r#"'\"'"#].into_iter().find(|literal| text.starts_with(literal)).map(str::len)
+}
 
-    if !text.starts_with('"') {
-        return None;
-    }
+/// The length of the raw string at the start of `text`, if there is one. It ends at a quote that is
+/// followed by as many hashes as the string began with.
+fn raw_string_length(text: &str) -> Option<usize> {
+    let from_hashes = text.strip_prefix('r')?;
+    let from_quote = from_hashes.trim_start_matches('#');
+    let body = from_quote.strip_prefix('"')?;
+
+    let hashes = &from_hashes[..from_hashes.len() - from_quote.len()];
+    let closing = format!("\"{hashes}");
+    let opening_length = text.len() - body.len();
+    Some(opening_length + body.find(&closing)? + closing.len())
+}
+
+/// The length of the string at the start of `text`, with both quotes; `None` if it does not end.
+fn string_length(text: &str) -> Option<usize> {
     let mut is_escaped = false;
     for (offset, byte) in text.bytes().enumerate().skip(1) {
         if byte == b'"' && !is_escaped {
@@ -67,9 +79,13 @@ mod tests {
     fn only_comments_are_blanked() {
         assert_eq!(blanked("a.rs", "f(); // §5\ng();"), "f();       \ng();");
         assert_eq!(blanked("a.toml", "# x\na = \"#\"\n"), "   \na = \"#\"\n");
+        assert_eq!(blanked("a.md", "# a // b"), "# a // b");
+    }
+
+    #[test]
+    fn a_literal_neither_begins_a_comment_nor_hides_the_next_one() {
         for code in [r#"f("http://a")"#, r#"f("\"//\\")"#, r##"f(r#"" //"#)"##, r#"f('"')"#] {
             assert_eq!(blanked("a.rs", &format!("{code}//\"")), format!("{code}   "));
         }
-        assert_eq!(blanked("a.md", "# a // b"), "# a // b");
     }
 }

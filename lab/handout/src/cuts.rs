@@ -16,20 +16,14 @@
 //! [`edits`] describes the format, and [`places`] how the lines after `-` are found. Code that has
 //! a replacement is quoted in full, so that any change to it is noticed.
 //!
-//! Files that exist only for handouts mark their regions with comments instead. These marker
-//! comments are removed from the handout:
+//! Files that exist only for handouts mark their regions with comments instead: see [`markers`].
 //!
-//! ```text
-//!   // handout 3B: task               in TOML `# …`, in Markdown `<!-- … -->`
-//!   …the solution…                    may have regions itself
-//!   // else                           optional
-//!   // todo!("3B: …")                 what takes its place, as comments
-//!   // end
-//! ```
 //! A region is cut only if all its conditions hold. A condition is one of the following: a part of
 //! the labs, such as `3B`, which holds if learners have to write that part; the name of a track,
 //! which holds in that track's handout; `without-1`, `without-5` or `without-kv3`, which hold if
 //! the handout leaves that lab out; or `all`, which always holds.
+
+mod markers;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,10 +45,21 @@ pub struct Cuts {
     by_file: BTreeMap<String, Vec<Region>>,
 }
 
+/// The result of cutting one file.
+#[derive(Debug)]
+pub struct CutFile<'a> {
+    /// The handout's version of the file.
+    pub text: String,
+    /// Those of the removed lines that learners have to write.
+    pub solution_lines: Vec<&'a str>,
+}
+
+/// Lines of one file that are cut if their conditions hold. Regions may nest.
 #[derive(Debug, Default)]
 struct Region {
     /// Line numbers start at 0.
     lines: Range<usize>,
+    /// Separated by spaces, as in `rules 3A`.
     conditions: String,
     /// How many of its first lines belong to a solution.
     solution_lines: usize,
@@ -91,19 +96,10 @@ impl Cuts {
     /// Like [`read`](Cuts::read), but only for the files that are `wanted`. Others stay whole.
     pub fn read_for(root: &Path, wanted: impl Fn(&str) -> bool) -> Result<Cuts> {
         let mut cuts = Cuts::default();
+        // Mismatches are collected, so that one run reports all outdated entries.
         let mut problems = Vec::new();
         for list in list_paths(root)? {
-            let text = fs::read_to_string(root.join(&list)).with_context(|| list.clone())?;
-            for entry in edits::parse(&text, &["task", "cut"]).with_context(|| list.clone())? {
-                for edit in entry.edits.iter().filter(|edit| wanted(&edit.file)) {
-                    match Region::locate(root, &entry, edit) {
-                        Ok(region) => {
-                            cuts.by_file.entry(edit.file.clone()).or_default().push(region)
-                        }
-                        Err(error) => problems.push(describe_mismatch(&list, &entry, edit, &error)),
-                    }
-                }
-            }
+            problems.extend(cuts.add_list(root, &list, &wanted)?);
         }
 
         for (file, regions) in &mut cuts.by_file {
@@ -123,15 +119,37 @@ impl Cuts {
         Ok(cuts)
     }
 
-    /// Returns the handout's version of a file, and the solution lines that were removed from it.
-    /// `holds` evaluates conditions.
+    /// Adds the regions of one `.cuts` file. Returns a message for each that was not found.
+    fn add_list(
+        &mut self,
+        root: &Path,
+        list: &str,
+        wanted: impl Fn(&str) -> bool,
+    ) -> Result<Vec<String>> {
+        let text = fs::read_to_string(root.join(list)).with_context(|| list.to_owned())?;
+        let entries = edits::parse(&text, &["task", "cut"]).with_context(|| list.to_owned())?;
+
+        let mut problems = Vec::new();
+        for entry in &entries {
+            for edit in entry.edits.iter().filter(|edit| wanted(&edit.file)) {
+                match Region::locate(root, entry, edit) {
+                    Ok(region) => self.by_file.entry(edit.file.clone()).or_default().push(region),
+                    Err(error) => problems.push(describe_mismatch(list, entry, edit, &error)),
+                }
+            }
+        }
+        Ok(problems)
+    }
+
+    /// Cuts those regions out of the `text` of `file` for whose conditions `holds` returns true.
     pub fn apply<'a>(
         &self,
         file: &str,
         text: &'a str,
         holds: impl Fn(&str) -> Result<bool>,
-    ) -> Result<(String, Vec<&'a str>)> {
-        let marked = marked_regions(text)?;
+    ) -> Result<CutFile<'a>> {
+        // Marker comments are allowed only in the files that exist for handouts alone.
+        let marked = markers::marked_regions(text)?;
         let regions = if file.starts_with(DATA) {
             marked.as_slice()
         } else if let Some(region) = marked.first() {
@@ -155,7 +173,7 @@ impl Cuts {
             }
         }
         shown.extend(lines[next_line..].iter().copied());
-        Ok((shown, left_out))
+        Ok(CutFile { text: shown, solution_lines: left_out })
     }
 }
 
@@ -198,102 +216,6 @@ fn sort(regions: &mut [Region]) {
     regions.sort_by_key(|region| (region.lines.start, Reverse(region.lines.end)));
 }
 
-/// A comment that delimits a region.
-enum Marker<'a> {
-    Begin { conditions: &'a str, is_task: bool },
-    Else,
-    End,
-}
-
-impl Marker<'_> {
-    fn parse(line: &str) -> Option<Marker<'_>> {
-        let line = line.trim().trim_end_matches(" -->");
-        match ["// ", "# ", "<!-- "].iter().find_map(|sign| line.strip_prefix(sign))? {
-            "else" => Some(Marker::Else),
-            "end" => Some(Marker::End),
-            comment => match comment.strip_prefix("handout ")?.split_once(": ")? {
-                (conditions, "task") => Some(Marker::Begin { conditions, is_task: true }),
-                (conditions, "cut") => Some(Marker::Begin { conditions, is_task: false }),
-                _ => None,
-            },
-        }
-    }
-}
-
-/// A marked region whose `end` has not been read yet.
-struct OpenRegion<'a> {
-    begin_line: usize,
-    else_line: Option<usize>,
-    conditions: &'a str,
-    is_task: bool,
-}
-
-impl OpenRegion<'_> {
-    /// Returns the region itself, and two that remove its markers and its `else` branch even if the
-    /// solution stays. `lines` are those of the whole file.
-    fn close(self, end_line: usize, lines: &[&str]) -> [Region; 3] {
-        let solution_end = self.else_line.unwrap_or(end_line);
-        let replacement_start = self.else_line.map_or(end_line, |line| line + 1);
-        let whole = Region {
-            lines: self.begin_line..end_line + 1,
-            conditions: self.conditions.to_owned(),
-            solution_lines: if self.is_task { solution_end - self.begin_line } else { 0 },
-            replacement: lines[replacement_start..end_line]
-                .iter()
-                .copied()
-                .map(uncomment)
-                .collect(),
-        };
-        let head = Region::always_cut(self.begin_line..self.begin_line + 1);
-        let tail = Region::always_cut(solution_end..end_line + 1);
-        [whole, head, tail]
-    }
-}
-
-/// Finds the regions that are marked by comments. Outside of a region, `else` and `end` are
-/// ordinary comments.
-fn marked_regions(text: &str) -> Result<Vec<Region>> {
-    let lines: Vec<&str> = text.lines().collect();
-    let mut regions = Vec::new();
-    let mut open = Vec::new();
-    for (index, line) in lines.iter().enumerate() {
-        match Marker::parse(line) {
-            Some(Marker::Begin { conditions, is_task }) => {
-                open.push(OpenRegion { begin_line: index, else_line: None, conditions, is_task });
-            }
-            Some(Marker::Else) => {
-                let Some(region) = open.last_mut() else { continue };
-                if region.else_line.is_some() {
-                    bail!("line {}: a second `else`", index + 1);
-                }
-                region.else_line = Some(index);
-            }
-            Some(Marker::End) => {
-                let Some(region) = open.pop() else { continue };
-                regions.extend(region.close(index, &lines));
-            }
-            None => {}
-        }
-    }
-
-    if let Some(region) = open.first() {
-        bail!("line {}: the region has no end", region.begin_line + 1);
-    }
-    sort(&mut regions);
-    Ok(regions)
-}
-
-/// `    // let x;` becomes `    let x;`.
-fn uncomment(line: &str) -> String {
-    let code = line.trim_start();
-    let indent = &line[..line.len() - code.len()];
-    let code = code.strip_prefix("//").or_else(|| code.strip_prefix('#')).unwrap_or(code);
-    match code.trim_end() {
-        "" => "\n".to_owned(),
-        _ => format!("{indent}{}\n", code.strip_prefix(' ').unwrap_or(code)),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -315,20 +237,27 @@ fn elect() {
 // an end of a sentence
 ";
 
+    /// Cuts [`MARKED`] for learners who write these parts.
+    fn cut_for(parts: &[&str]) -> CutFile<'static> {
+        let holds = |part: &str| Ok(part == "all" || parts.contains(&part));
+        Cuts::default().apply("lab/handout/data/a.rs", MARKED, holds).unwrap()
+    }
+
     #[test]
     fn regions_are_cut_by_their_conditions() {
-        let no_lists = Cuts::default();
-        let without = |parts: &[&str]| {
-            let holds = |part: &str| Ok(part == "all" || parts.contains(&part));
-            let (text, left_out) = no_lists.apply("lab/handout/data/a.rs", MARKED, holds).unwrap();
-            let body = text.strip_prefix("fn elect() {\n").unwrap();
-            let body = body.strip_suffix("}\n// an end of a sentence\n").unwrap().to_owned();
-            (body, left_out.contains(&"    vote();\n"))
-        };
-        assert_eq!(without(&["3A", "3B"]), ("    todo!(\"3A: vote\")\n\n".to_owned(), true));
-        let half = "    vote();\n    // 3B: compare the logs\n";
-        assert_eq!(without(&["3B"]), (half.to_owned(), false));
-        assert_eq!(without(&[]), ("    vote();\n    compare_logs();\n".to_owned(), false));
+        let with_body = |body| format!("fn elect() {{\n{body}}}\n// an end of a sentence\n");
+
+        let both = cut_for(&["3A", "3B"]);
+        assert_eq!(both.text, with_body("    todo!(\"3A: vote\")\n\n"));
+        assert!(both.solution_lines.contains(&"    vote();\n"));
+
+        let inner = cut_for(&["3B"]);
+        assert_eq!(inner.text, with_body("    vote();\n    // 3B: compare the logs\n"));
+        assert!(!inner.solution_lines.contains(&"    vote();\n"));
+
+        let neither = cut_for(&[]);
+        assert_eq!(neither.text, with_body("    vote();\n    compare_logs();\n"));
+        assert!(!neither.solution_lines.contains(&"    vote();\n"));
     }
 
     #[test]

@@ -39,34 +39,9 @@ impl Dropped {
         tracked: &[String],
         shipped: &BTreeMap<String, String>,
     ) -> Result<Dropped> {
-        let kept: BTreeSet<&str> = shipped.keys().filter_map(|path| module_of(path)).collect();
-        let modules = tracked.iter().filter_map(|path| module_of(path));
-        let modules = modules.filter(|module| !kept.contains(module)).map(str::to_owned).collect();
-        let mut dropped = Dropped { modules, ..Dropped::default() };
-
-        let workspace = read_setting(root, "Cargo.toml", "workspace", "members")?;
-        for member in workspace.as_array().into_iter().flatten().filter_map(toml::Value::as_str) {
-            let manifest = format!("{member}/Cargo.toml");
-            let is_shipped = match member.split_once('*') {
-                Some((folder, _)) => shipped.keys().any(|path| path.starts_with(folder)),
-                None => shipped.contains_key(&manifest),
-            };
-            if is_shipped {
-                continue;
-            }
-            dropped.members.insert(member.to_owned());
-            if tracked.contains(&manifest) {
-                let name = read_setting(root, &manifest, "package", "name")?;
-                dropped.packages.extend(name.as_str().map(str::to_owned));
-            }
-        }
-
-        // `porcupine` is a package, but among the dependencies it is a name for porcupine-core.
-        let dependencies = read_setting(root, "Cargo.toml", "workspace", "dependencies")?;
-        let is_alias =
-            |name: &str| dependencies.get(name).and_then(|entry| entry.get("package")).is_some();
-        dropped.packages.retain(|name| !is_alias(name));
-        Ok(dropped)
+        let members = dropped_members(root, shipped)?;
+        let packages = package_names(root, tracked, &members)?;
+        Ok(Dropped { modules: dropped_modules(tracked, shipped), members, packages })
     }
 
     /// The text of the handout's file at `path`, without its declarations of dropped items.
@@ -88,24 +63,26 @@ impl Dropped {
 
     /// The lines of the module `parent` that declare or import a dropped child.
     fn module_lines(&self, parent: &str, lines: &[&str]) -> BTreeSet<usize> {
-        let crate_root = parent.strip_suffix("/lib").or_else(|| parent.strip_suffix("/main"));
-        let folder = crate_root.unwrap_or(parent);
-        let declared = lines
-            .iter()
-            .filter_map(|line| without_visibility(line).strip_prefix("mod ")?.strip_suffix(';'));
-        let names: Vec<&str> =
-            declared.filter(|name| self.modules.contains(&format!("{folder}/{name}"))).collect();
-
+        let children = self.dropped_children(parent, lines);
         let mut unwanted = BTreeSet::new();
         for (index, line) in lines.iter().enumerate() {
-            let Some(("mod" | "use", rest)) = without_visibility(line).split_once(' ') else {
-                continue;
-            };
-            if names.iter().any(|name| rest.split([':', ';']).next() == Some(name)) {
+            if mentioned_module(line).is_some_and(|name| children.contains(&name)) {
                 unwanted.extend(declaration_lines(lines, index));
             }
         }
         unwanted
+    }
+
+    /// The names of the dropped modules that `parent` declares with `mod name;`.
+    fn dropped_children<'a>(&self, parent: &str, lines: &[&'a str]) -> Vec<&'a str> {
+        // The children of `lib.rs` and `main.rs` lie next to them, and not in a subfolder.
+        let crate_root = parent.strip_suffix("/lib").or_else(|| parent.strip_suffix("/main"));
+        let folder = crate_root.unwrap_or(parent);
+        lines
+            .iter()
+            .filter_map(|line| without_visibility(line).strip_prefix("mod ")?.strip_suffix(';'))
+            .filter(|name| self.modules.contains(&format!("{folder}/{name}")))
+            .collect()
     }
 
     /// The lines of a manifest, or of cargo's configuration, that are about a dropped crate.
@@ -116,6 +93,9 @@ impl Dropped {
             if line.starts_with('[') {
                 lists_packages = line.ends_with("dependencies]") || line.ends_with(".package]");
             }
+
+            // A package is a key, as in `kvd.workspace = true`. A member is an element of an array
+            // on a line of its own, as in `"cluster/kvd",`.
             let key = line.split(['.', ' ']).next().unwrap_or_default();
             let element = line.strip_prefix('"').and_then(|rest| rest.strip_suffix("\","));
             let is_dropped_package = lists_packages && self.packages.contains(key);
@@ -130,14 +110,65 @@ impl Dropped {
     }
 }
 
+fn dropped_modules(tracked: &[String], shipped: &BTreeMap<String, String>) -> BTreeSet<String> {
+    let kept: BTreeSet<&str> = shipped.keys().filter_map(|path| module_of(path)).collect();
+    let all = tracked.iter().filter_map(|path| module_of(path));
+    all.filter(|module| !kept.contains(module)).map(str::to_owned).collect()
+}
+
+/// The members of the workspace that are not shipped. A pattern such as `services/*` stays as long
+/// as any file in its folder does.
+fn dropped_members(root: &Path, shipped: &BTreeMap<String, String>) -> Result<BTreeSet<String>> {
+    let is_shipped = |member: &str| match member.split_once('*') {
+        Some((folder, _)) => shipped.keys().any(|path| path.starts_with(folder)),
+        None => shipped.contains_key(&format!("{member}/Cargo.toml")),
+    };
+    let setting = read_setting(root, "Cargo.toml", "workspace", "members")?;
+    let members = setting.as_array().into_iter().flatten().filter_map(toml::Value::as_str);
+    Ok(members.filter(|member| !is_shipped(member)).map(str::to_owned).collect())
+}
+
+/// The names by which manifests refer to these `members` of the workspace.
+fn package_names(
+    root: &Path,
+    tracked: &[String],
+    members: &BTreeSet<String>,
+) -> Result<BTreeSet<String>> {
+    let mut names = BTreeSet::new();
+    for member in members {
+        let manifest = format!("{member}/Cargo.toml");
+        if tracked.contains(&manifest) {
+            let name = read_setting(root, &manifest, "package", "name")?;
+            names.extend(name.as_str().map(str::to_owned));
+        }
+    }
+
+    // `porcupine` is a package, but among the dependencies it is a name for porcupine-core.
+    let dependencies = read_setting(root, "Cargo.toml", "workspace", "dependencies")?;
+    let is_alias =
+        |name: &str| dependencies.get(name).and_then(|entry| entry.get("package")).is_some();
+    names.retain(|name| !is_alias(name));
+    Ok(names)
+}
+
+/// The `timed` in `mod timed;` or in `pub use timed::Timed;`.
+fn mentioned_module(line: &str) -> Option<&str> {
+    match without_visibility(line).split_once(' ')? {
+        ("mod" | "use", path) => path.split([':', ';']).next(),
+        _ => None,
+    }
+}
+
 /// Adds the TOML comments above `unwanted` entries. A comment may describe several entries, so it
 /// stays as long as one of them does.
 fn add_orphaned_comments(lines: &[&str], unwanted: &mut BTreeSet<usize>) {
     let is_comment = |index: &usize| lines[*index].trim_start().starts_with('#');
     let is_entry = |index: &usize| !is_comment(index) && !["", "]"].contains(&lines[*index].trim());
     for first in unwanted.clone() {
-        if (first..lines.len()).take_while(is_entry).all(|index| unwanted.contains(&index)) {
-            unwanted.extend((0..first).rev().take_while(is_comment));
+        let comment_above = (0..first).rev().take_while(is_comment);
+        let mut described_entries = (first..lines.len()).take_while(is_entry);
+        if described_entries.all(|index| unwanted.contains(&index)) {
+            unwanted.extend(comment_above);
         }
     }
 }
@@ -204,7 +235,8 @@ fn join_except(lines: &[&str], unwanted: &BTreeSet<usize>) -> String {
         }
     }
 
-    if unwanted.last().is_some_and(|last| last + 1 == lines.len()) && text.ends_with("\n\n") {
+    let has_lost_last_line = unwanted.last().is_some_and(|last| last + 1 == lines.len());
+    if has_lost_last_line && text.ends_with("\n\n") {
         text.pop();
     }
     text

@@ -1,4 +1,5 @@
-//! Lists of changes to source files: `lab/handout/data/*.cuts` and `maintenance/gallery/*.bugs`.
+//! Parses lists of changes to source files. The same format serves to remove the solutions from the
+//! labs (`lab/handout/data/*.cuts`), and to plant deliberate bugs (`maintenance/gallery/*.bugs`).
 //!
 //! ```text
 //! # A comment.
@@ -36,6 +37,7 @@ pub struct Edit {
     pub after: String,
     /// The lines to replace, with their line feeds, indented relative to the `-` sign.
     pub old: String,
+    /// The lines that take their place, in the same form; empty if they are only removed.
     pub new: String,
 }
 
@@ -83,6 +85,7 @@ impl EntryParser {
         EntryParser { entry, file: String::new(), after: String::new(), is_in_edit: false }
     }
 
+    /// Adds a trimmed line to the entry. The signs are tried first, because code may have a colon.
     fn read_line(&mut self, number: usize, line: &str) -> Result<()> {
         if let Some(code) = line.strip_prefix('-') {
             match self.open_edit() {
@@ -102,6 +105,7 @@ impl EntryParser {
         Ok(())
     }
 
+    /// The last edit, unless an empty line or a property has ended it.
     fn open_edit(&mut self) -> Option<&mut Edit> {
         if self.is_in_edit { self.entry.edits.last_mut() } else { None }
     }

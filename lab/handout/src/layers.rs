@@ -1,6 +1,11 @@
 //! The layers of `lab/handout/data/handout.toml`, which decide what files a handout has.
+//!
+//! A *handout* is the learners' copy of this repository. Its list of files begins empty, and each
+//! layer whose conditions hold then adds, drops and replaces files, in this order. For example, one
+//! layer adds a crate, and a later one replaces its sources with stubs if learners must write them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use anyhow::{Result, bail};
 use serde::Deserialize;
@@ -52,13 +57,23 @@ impl FileList {
                 list.apply(layer, tracked)?;
             }
         }
-
-        // A folder may be empty until learners add a file.
-        list.editable.retain(|path| path.ends_with('/') || list.sources.contains_key(path));
-        // A folder inside another editable folder would be listed, and graded, twice.
-        let all = list.editable.clone();
-        list.editable.retain(|path| !all.iter().any(|other| other != path && lies_in(path, other)));
+        list.prune_editable();
         Ok(list)
+    }
+
+    /// Whether the handout has this file or folder.
+    pub(crate) fn contains(&self, wanted: &Path) -> bool {
+        self.sources.keys().any(|path| Path::new(path).starts_with(wanted))
+    }
+
+    /// Removes the entries of `editable` that are missing from the handout or redundant.
+    fn prune_editable(&mut self) {
+        // A folder may be empty until learners add a file.
+        self.editable.retain(|path| path.ends_with('/') || self.sources.contains_key(path));
+
+        // A folder inside another editable folder would be listed, and graded, twice.
+        let all = self.editable.clone();
+        self.editable.retain(|path| !all.iter().any(|other| other != path && lies_in(path, other)));
     }
 
     fn apply(&mut self, layer: &Layer, tracked: &[String]) -> Result<()> {

@@ -20,10 +20,13 @@
 //! and the first place below that line is meant. They match at any indentation, and the new lines
 //! are indented by the same amount. Items are found as rustfmt writes them.
 
+mod source;
+
 use std::ops::Range;
 
 use anyhow::{Context as _, Result, bail, ensure};
 
+use self::source::{Source, indent_of, is_separator};
 use crate::comments;
 use crate::edits::Edit;
 
@@ -37,28 +40,51 @@ enum Pattern<'a> {
     Named(Vec<Range<usize>>),
 }
 
-/// The lines that the first `matched` patterns of a cut cover at some place.
+impl<'a> Pattern<'a> {
+    /// Interprets a `-` line of a cut for `file`, whose lines are in `source`.
+    fn parse(line: &'a str, file: &str, source: &Source<'_>) -> Result<Pattern<'a>> {
+        if let Some(name) = line.trim().strip_prefix('<').and_then(|rest| rest.strip_suffix('>')) {
+            return Pattern::look_up(name, source);
+        }
+        ensure!(
+            is_separator(line) || comments::blanked(file, line) == line,
+            "`{}` quotes a comment: leave it out, or name it (lab/handout/src/places.rs)",
+            line.trim()
+        );
+        Ok(if line == "…" { Pattern::Ellipsis } else { Pattern::Line(line) })
+    }
+
+    /// Finds everything that `<name>` can stand for.
+    fn look_up(name: &str, source: &Source<'_>) -> Result<Pattern<'a>> {
+        let ranges = if name == "comment" {
+            source.comment_blocks()
+        } else if name.starts_with("paragraph") {
+            vec![source.paragraphs(name).with_context(|| format!("<{name}>"))?]
+        } else {
+            source.items(name)
+        };
+        ensure!(!ranges.is_empty(), "there is no `{name}`");
+        Ok(Pattern::Named(ranges))
+    }
+}
+
+/// The result of trying the patterns of a cut at one place in the file.
 #[derive(Default)]
 struct Attempt<'a> {
+    /// The lines that the matching patterns cover.
     lines: Range<usize>,
+    /// How many patterns have matched before the first that did not.
     matched: usize,
     /// How much further the file is indented than the cut. The first line with text decides that.
     indent: Option<&'a str>,
 }
 
 /// The match of a single pattern.
-struct Step<'a> {
+struct PatternMatch<'a> {
     /// The line after the match.
     end: usize,
     /// `None` for a pattern without text.
     indent: Option<&'a str>,
-}
-
-/// The lines of a file, counted from 0.
-struct Source<'a> {
-    lines: Vec<&'a str>,
-    /// The same lines without their comments.
-    code: Vec<&'a str>,
 }
 
 /// The lines that an edit replaces, from 0, and the new lines with their indentation.
@@ -67,11 +93,15 @@ pub(crate) fn find(text: &str, edit: &Edit) -> Result<(Range<usize>, String)> {
     let code = code.lines().map(str::trim_end).collect();
     let source = Source { lines: text.lines().collect(), code };
     let old: Vec<&str> = edit.old.lines().collect();
-    let patterns =
-        old.iter().map(|line| source.pattern(&edit.file, line)).collect::<Result<Vec<_>>>()?;
+    let patterns = old
+        .iter()
+        .map(|line| Pattern::parse(line, &edit.file, &source))
+        .collect::<Result<Vec<_>>>()?;
 
     let has_anchor = !edit.after.is_empty();
     let first_line = if has_anchor { source.only_line_with(&edit.after)? + 1 } else { 0 };
+
+    // Try every line as the start. If none matches, the closest miss explains what has changed.
     let mut complete = Vec::new();
     let mut best_partial = Attempt::default();
     for start in first_line..source.lines.len() {
@@ -111,161 +141,6 @@ fn indented(text: &str, indent: &str) -> String {
         .collect()
 }
 
-/// Whether `line` begins with the whole words `name`, apart from its visibility.
-fn declares(line: &str, name: &str) -> bool {
-    let line = line.trim_start();
-    let line = ["pub ", "pub(crate) ", "pub(super) "]
-        .iter()
-        .find_map(|visibility| line.strip_prefix(visibility))
-        .unwrap_or(line);
-    line.strip_prefix(name)
-        .is_some_and(|rest| !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_'))
-}
-
-/// The white space at the start of a line.
-fn indent_of(line: &str) -> &str {
-    &line[..line.len() - line.trim_start().len()]
-}
-
-/// Whether a line of a doc comment has no text.
-fn is_separator(line: &str) -> bool {
-    matches!(line.trim(), "///" | "//!")
-}
-
-/// Looking up what a cut names.
-impl Source<'_> {
-    fn only_line_with(&self, text: &str) -> Result<usize> {
-        let mut found = (0..self.code.len()).filter(|&index| self.code[index].contains(text));
-        let (Some(line), None) = (found.next(), found.next()) else {
-            bail!("`{text}` must occur in exactly one line of code");
-        };
-        Ok(line)
-    }
-
-    /// Interprets a `-` line of a cut, and looks up the name in it if there is one.
-    fn pattern<'p>(&self, file: &str, line: &'p str) -> Result<Pattern<'p>> {
-        let Some(name) = line.trim().strip_prefix('<').and_then(|rest| rest.strip_suffix('>'))
-        else {
-            ensure!(
-                is_separator(line) || comments::blanked(file, line) == line,
-                "`{}` quotes a comment: leave it out, or name it (lab/handout/src/places.rs)",
-                line.trim()
-            );
-            return Ok(if line == "…" { Pattern::Ellipsis } else { Pattern::Line(line) });
-        };
-
-        let ranges = if name == "comment" {
-            self.comment_blocks()
-        } else if name.starts_with("paragraph") {
-            vec![self.paragraphs(name).with_context(|| format!("<{name}>"))?]
-        } else {
-            self.items(name)
-        };
-        ensure!(!ranges.is_empty(), "there is no `{name}`");
-        Ok(Pattern::Named(ranges))
-    }
-
-    /// Whether the line has a comment and no code.
-    fn is_comment(&self, index: usize) -> bool {
-        self.code.get(index).is_some_and(|code| code.is_empty())
-            && !self.lines[index].trim().is_empty()
-    }
-
-    /// All runs of consecutive comment lines.
-    fn comment_blocks(&self) -> Vec<Range<usize>> {
-        let starts = (0..self.lines.len()).filter(|index| self.is_comment(*index));
-        let starts = starts.filter(|index| *index == 0 || !self.is_comment(index - 1));
-        starts.map(|start| start..self.comment_end(start)).collect()
-    }
-
-    /// The first line from `start` on that is not a comment.
-    fn comment_end(&self, start: usize) -> usize {
-        (start..).find(|index| !self.is_comment(*index)).unwrap_or(start)
-    }
-
-    /// The first line from `start` on that is neither blank nor a comment, or the end of the file.
-    fn next_code_line(&self, start: usize) -> usize {
-        let end = self.code.len();
-        (start..end).find(|line| !self.code[*line].is_empty()).unwrap_or(end)
-    }
-
-    /// The items that begin with `name`, apart from their visibility.
-    fn items(&self, name: &str) -> Vec<Range<usize>> {
-        (0..self.code.len())
-            .filter(|&index| declares(self.code[index], name))
-            .filter_map(|first| self.item_at(first))
-            .collect()
-    }
-
-    /// The item that is declared in the line `first`. It ends at the next `}`, `;` or `,` that ends
-    /// a line with the same indentation.
-    fn item_at(&self, first: usize) -> Option<Range<usize>> {
-        let indent = indent_of(self.code[first]);
-        let is_last = |line: &str| indent_of(line) == indent && line.ends_with(['}', ';', ',']);
-        let last = (first..self.code.len()).find(|&index| is_last(self.code[index]))?;
-        Some(self.header_start(first)..last + 1)
-    }
-
-    /// The first line of the comments and attributes above the line `start`.
-    fn header_start(&self, mut start: usize) -> usize {
-        let is_attribute = |index: usize| self.code[index].trim_start().starts_with("#[");
-        while let Some(above) = start.checked_sub(1) {
-            start = if self.is_comment(above) || is_attribute(above) {
-                above
-            } else if self.code[above].trim_start() == ")]" {
-                // This line closes an attribute that has several lines.
-                (0..above).rfind(|index| is_attribute(*index)).unwrap_or(above)
-            } else {
-                break;
-            };
-        }
-        start
-    }
-
-    /// The lines of `paragraphs 2-3 of 5 above fn start`, for example.
-    fn paragraphs(&self, name: &str) -> Result<Range<usize>> {
-        let [_, wanted, "of", total, place] = name.splitn(5, ' ').collect::<Vec<_>>()[..] else {
-            bail!("expected a form such as `paragraphs 2-3 of 5 above fn start`");
-        };
-        let start = match place.strip_prefix("above ").map(|item| self.items(item)).as_deref() {
-            None if place == "at the top" => 0,
-            Some([item]) => item.start,
-            _ => bail!("`{place}` must name exactly one place"),
-        };
-
-        let all = self.split_into_paragraphs(start..self.comment_end(start));
-        ensure!(total == all.len().to_string(), "there are {} paragraphs now", all.len());
-
-        let paragraph = |number: &str| all.get(number.parse::<usize>().ok()?.checked_sub(1)?);
-        let (first, last) = wanted.split_once('-').unwrap_or((wanted, wanted));
-        match (paragraph(first), paragraph(last)) {
-            (Some(first), Some(last)) if first.start <= last.start => Ok(first.start..last.end),
-            _ => bail!("there is no paragraph {wanted}"),
-        }
-    }
-
-    /// Divides the lines of a doc comment. A code block is one paragraph, even if it has empty
-    /// lines, or none around it.
-    fn split_into_paragraphs(&self, comment: Range<usize>) -> Vec<Range<usize>> {
-        let is_fence = |index: usize| self.lines[index].contains("```");
-        let is_blank = |index: usize| is_separator(self.lines[index]);
-
-        let mut paragraphs = Vec::new();
-        let mut next = comment.start;
-        while let Some(start) = (next..comment.end).find(|&index| !is_blank(index)) {
-            let mut rest = start + 1..comment.end;
-            let end = if is_fence(start) {
-                rest.find(|&index| is_fence(index)).map(|closing| closing + 1)
-            } else {
-                rest.find(|&index| is_blank(index) || is_fence(index))
-            };
-            next = end.unwrap_or(comment.end);
-            paragraphs.push(start..next);
-        }
-        paragraphs
-    }
-}
-
 /// Matching the patterns of a cut.
 impl<'a> Source<'a> {
     /// Matches as many of the `patterns` as possible from the line `start` on, without
@@ -280,11 +155,11 @@ impl<'a> Source<'a> {
                 Some(Pattern::Ellipsis) => next..self.lines.len(),
                 Some(_) => next..self.next_code_line(next) + 1,
             };
-            let step = candidates.find_map(|index| self.match_one(pattern, index, attempt.indent));
-            let Some(step) = step else { break };
+            let found = candidates.find_map(|index| self.match_one(pattern, index, attempt.indent));
+            let Some(found) = found else { break };
 
-            attempt.lines.end = step.end;
-            attempt.indent = attempt.indent.or(step.indent);
+            attempt.lines.end = found.end;
+            attempt.indent = attempt.indent.or(found.indent);
             attempt.matched += 1;
         }
         attempt
@@ -297,22 +172,24 @@ impl<'a> Source<'a> {
         pattern: &Pattern<'_>,
         index: usize,
         required_indent: Option<&str>,
-    ) -> Option<Step<'a>> {
+    ) -> Option<PatternMatch<'a>> {
         let line = *self.lines.get(index)?;
         match pattern {
-            Pattern::Ellipsis => Some(Step { end: index, indent: None }),
-            Pattern::Line("") => line.is_empty().then_some(Step { end: index + 1, indent: None }),
+            Pattern::Ellipsis => Some(PatternMatch { end: index, indent: None }),
+            Pattern::Line("") => {
+                line.is_empty().then_some(PatternMatch { end: index + 1, indent: None })
+            }
             Pattern::Line(quoted) => {
                 let text = if is_separator(quoted) { line } else { self.code[index] };
                 let indent = text.strip_suffix(quoted).filter(|before| before.trim().is_empty())?;
                 if required_indent.is_some_and(|required| required != indent) {
                     return None;
                 }
-                Some(Step { end: index + 1, indent: Some(indent) })
+                Some(PatternMatch { end: index + 1, indent: Some(indent) })
             }
             Pattern::Named(ranges) => {
                 let range = ranges.iter().find(|range| range.start == index)?;
-                Some(Step { end: range.end, indent: Some(indent_of(line)) })
+                Some(PatternMatch { end: range.end, indent: Some(indent_of(line)) })
             }
         }
     }

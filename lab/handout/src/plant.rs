@@ -1,6 +1,8 @@
-//! Plants the bugs of the gallery and of the experiments in a copy of the workspace. Each affected
-//! piece of code is replaced by a switch between the correct and the buggy version. The switches
-//! are set when a process starts.
+//! Plants deliberate bugs in a copy of the workspace. The *gallery* uses them to check that the
+//! tests catch typical mistakes, and the book's *experiments* to show how a wrong design fails.
+//!
+//! Each affected piece of code is replaced by a numbered *switch* between the correct and the buggy
+//! version. An environment variable sets the switches of a process.
 //!
 //! ```text
 //!   old text            if crate::gallery::on(7) { new text } else { old text }
@@ -16,11 +18,11 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use crate::comments;
 use crate::edits::Edit;
 
-/// The variable with the numbers of the active switches, separated by commas.
+/// The environment variable with the numbers of the active switches, separated by commas.
 pub const VARIABLE: &str = "LAB_GALLERY";
 
-/// The code that is added to each crate with a bug.
-const SWITCH: &str = r#"
+/// The code that is added to each crate with a bug. It reads [`VARIABLE`].
+const SWITCH_MODULE: &str = r#"
 
 #[doc(hidden)]
 pub mod gallery {
@@ -46,15 +48,59 @@ struct Place<'a> {
     bug_name: &'a str,
 }
 
+impl Place<'_> {
+    /// The code that replaces this place in `file_text`. It runs `old` while the switch is off.
+    fn switch_code(&self, file_text: &str, old: &str) -> String {
+        let Place { span, new, switch, .. } = self;
+        let branches = format!("if crate::gallery::on({switch}) {{ {new} }} else {{ {old} }}");
+
+        // A statement or a block stays a statement. An expression needs parentheses, because an
+        // operator may follow.
+        let is_statement = file_text[span.clone()].ends_with([';', '}']);
+        if is_statement { branches } else { format!("({branches})") }
+    }
+}
+
 /// Plants bugs in `files`, which has the texts of a workspace by their paths. A bug is a name and
 /// its edits, and the number of its switch is its position.
 pub fn plant<'a>(
     files: &mut BTreeMap<String, String>,
     bugs: impl IntoIterator<Item = (&'a str, &'a [Edit])>,
 ) -> Result<()> {
-    // Find every edit first, so that all outdated bugs are reported together.
-    let mut places_by_file: BTreeMap<&str, Vec<Place<'_>>> = BTreeMap::new();
+    // Try every edit before changing any file, so that all outdated bugs are reported together.
     let mut problems = Vec::new();
+    let mut planted = BTreeMap::new();
+    for (file, places) in locate_all(files, bugs, &mut problems) {
+        let text = &files[file];
+        match insert_switches(text, 0..text.len(), &places) {
+            Ok(with_switches) => {
+                planted.insert(file.to_owned(), with_switches);
+            }
+            Err(problem) => problems.push(format!("{file}: {problem}")),
+        }
+    }
+    if !problems.is_empty() {
+        bail!("these bugs no longer match the sources:\n\n{}", problems.join("\n"));
+    }
+
+    // Give each affected crate the function that reads the switches.
+    let crate_roots: BTreeSet<_> = planted.keys().filter_map(|file| crate_root(file)).collect();
+    files.extend(planted);
+    for root in crate_roots {
+        let text = files.get_mut(&root).with_context(|| format!("there is no {root}"))?;
+        *text = format!("#![allow(warnings)]\n{text}{SWITCH_MODULE}");
+    }
+    Ok(())
+}
+
+/// The places of all edits by file, in the order that [`insert_switches`] needs. Each edit that is
+/// not found adds a message to `problems`.
+fn locate_all<'a>(
+    files: &BTreeMap<String, String>,
+    bugs: impl IntoIterator<Item = (&'a str, &'a [Edit])>,
+    problems: &mut Vec<String>,
+) -> BTreeMap<&'a str, Vec<Place<'a>>> {
+    let mut places_by_file: BTreeMap<&str, Vec<Place<'_>>> = BTreeMap::new();
     for (switch, (bug_name, bug_edits)) in bugs.into_iter().enumerate() {
         for edit in bug_edits {
             let text = files.get(&edit.file).map(String::as_str).unwrap_or_default();
@@ -68,34 +114,20 @@ pub fn plant<'a>(
         }
     }
 
-    let mut crate_roots = BTreeSet::new();
-    let mut planted = Vec::new();
-    for (file, mut places) in places_by_file {
+    for places in places_by_file.values_mut() {
         places.sort_by_key(|place| (place.span.start, std::cmp::Reverse(place.span.end)));
-        let text = &files[file];
-        match insert_switches(text, 0..text.len(), &places) {
-            Ok(text) => planted.push((file.to_owned(), text)),
-            Err(problem) => problems.push(format!("{file}: {problem}")),
-        }
-        if let Some((package, _)) = file.split_once("/src/") {
-            crate_roots.insert(format!("{package}/src/lib.rs"));
-        }
     }
-    if !problems.is_empty() {
-        bail!("these bugs no longer match the sources:\n\n{}", problems.join("\n"));
-    }
-
-    // Only now change the files, and give each affected crate the function that reads the switches.
-    files.extend(planted);
-    for root in crate_roots {
-        let text = files.get_mut(&root).with_context(|| format!("there is no {root}"))?;
-        *text = format!("#![allow(warnings)]\n{text}{SWITCH}");
-    }
-    Ok(())
+    places_by_file
 }
 
-/// The number of the last switch that begins before the end of `text`, which is the start of a
-/// planted file. If the compiler reports an error at that end, it is in this switch's bug.
+/// `raft/src/lib.rs` for any file below `raft/src`.
+fn crate_root(file: &str) -> Option<String> {
+    let (package, _) = file.split_once("/src/")?;
+    Some(format!("{package}/src/lib.rs"))
+}
+
+/// The number of the last switch in `text`. To find the bug that has caused a compile error, pass
+/// the planted file up to the position of the error.
 pub fn last_switch(text: &str) -> Option<usize> {
     let (_, rest) = text.rsplit_once("if crate::gallery::on(")?;
     let (number, _) = rest.split_once(')')?;
@@ -166,12 +198,7 @@ fn insert_switches(
 
         result.push_str(&text[copied_to..place.span.start]);
         let old = insert_switches(text, place.span.clone(), inside)?;
-        let branches =
-            format!("if crate::gallery::on({}) {{ {} }} else {{ {old} }}", place.switch, place.new);
-        // A statement or a block stays a statement. An expression needs parentheses, because an
-        // operator may follow.
-        let is_statement = text[place.span.clone()].ends_with([';', '}']);
-        result.push_str(&if is_statement { branches } else { format!("({branches})") });
+        result.push_str(&place.switch_code(text, &old));
         copied_to = place.span.end;
         remaining = after;
     }

@@ -1,5 +1,8 @@
-//! Removes regions from a text, and puts them back. Marker comments delimit each region. Handouts
-//! are no longer made this way: [`Plan`](crate::Plan) applies the lists `lab/handout/data/*.cuts`.
+//! Removes marked regions from a text with [`cut`], and puts them back with [`restore`]. This turns
+//! a solution into a file for a *handout*, the learners' copy of the labs.
+//!
+//! This module is deprecated, and stays for programs of earlier releases. [`Plan`](crate::Plan)
+//! makes handouts from the lists `lab/handout/data/*.cuts` instead.
 //!
 //! ```text
 //!   // handout 3B: task          the words before the colon are conditions; all must hold
@@ -17,7 +20,7 @@
 
 use anyhow::{Result, bail};
 
-/// The content of a file: [`File::text`](crate::File::text) and `File::bytes` replace it.
+/// The content of a file. Use [`File::text`](crate::File::text) or `File::bytes` instead.
 #[derive(Debug)]
 pub enum Content {
     Text(Cut),
@@ -44,6 +47,7 @@ pub struct Change {
     pub is_solution: bool,
 }
 
+/// A comment that delimits a region.
 enum Marker<'a> {
     Begin { conditions: &'a str, is_task: bool },
     Else,
@@ -55,17 +59,15 @@ fn marker(line: &str) -> Option<Marker<'_>> {
     let line = line.trim();
     let in_markdown = || line.strip_prefix("<!-- ")?.strip_suffix(" -->");
     let rest = line.strip_prefix("// ").or_else(|| line.strip_prefix("# ")).or_else(in_markdown)?;
-    Some(match rest {
-        "else" => Marker::Else,
-        "end" => Marker::End,
-        _ => {
-            let (conditions, word) = rest.strip_prefix("handout ")?.split_once(": ")?;
-            if !matches!(word, "task" | "cut") {
-                return None;
-            }
-            Marker::Begin { conditions, is_task: word == "task" }
-        }
-    })
+    match rest {
+        "else" => Some(Marker::Else),
+        "end" => Some(Marker::End),
+        _ => match rest.strip_prefix("handout ")?.split_once(": ")? {
+            (conditions, "task") => Some(Marker::Begin { conditions, is_task: true }),
+            (conditions, "cut") => Some(Marker::Begin { conditions, is_task: false }),
+            _ => None,
+        },
+    }
 }
 
 /// A region that is open while its lines are read.
@@ -75,6 +77,7 @@ struct OpenRegion {
     /// Whether its conditions hold, so that the `else` branch replaces the solution.
     holds: bool,
     is_task: bool,
+    /// Whether its `else` marker has been read.
     in_else: bool,
 }
 
@@ -83,8 +86,9 @@ impl OpenRegion {
         self.holds && !self.in_else
     }
 
-    fn is_in_unused_replacement(&self) -> bool {
-        !self.holds && self.in_else
+    /// Whether the branch that is being read is the one that the handout lacks.
+    fn is_in_hidden_branch(&self) -> bool {
+        if self.in_else { !self.holds } else { self.holds }
     }
 }
 
@@ -92,8 +96,11 @@ impl OpenRegion {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Action {
     Keep,
+    /// The line is in an `else` branch that replaces a solution.
     Uncomment,
+    /// The line is a marker, or is in a `cut` region or an unused `else` branch.
     Remove,
+    /// The line is one that learners have to write.
     RemoveSolution,
 }
 
@@ -166,13 +173,8 @@ pub fn cut(source: &str, mut holds: impl FnMut(&str) -> Result<bool>) -> Result<
     for (number, line) in (1..).zip(source.split_inclusive('\n')) {
         let action = match (marker(line), open.last_mut()) {
             (Some(Marker::Begin { conditions, is_task }), _) => {
-                let is_hidden = open.iter().any(|outer| {
-                    outer.is_in_removed_solution() || outer.is_in_unused_replacement()
-                });
-                let mut applies = !is_hidden;
-                for condition in conditions.split(' ') {
-                    applies &= holds(condition)?;
-                }
+                let is_hidden = open.iter().any(OpenRegion::is_in_hidden_branch);
+                let applies = all_hold(conditions, &mut holds)? && !is_hidden;
                 open.push(OpenRegion { line: number, holds: applies, is_task, in_else: false });
                 Action::Remove
             }
@@ -199,6 +201,15 @@ pub fn cut(source: &str, mut holds: impl FnMut(&str) -> Result<bool>) -> Result<
     Ok(Cut { text: writer.text, changes: writer.changes })
 }
 
+/// Evaluates every condition, even after one has failed, so that an unknown one is always reported.
+fn all_hold(conditions: &str, mut holds: impl FnMut(&str) -> Result<bool>) -> Result<bool> {
+    let mut all = true;
+    for condition in conditions.split(' ') {
+        all &= holds(condition)?;
+    }
+    Ok(all)
+}
+
 /// `    // let x;` becomes `    let x;`.
 fn uncomment(line: &str) -> String {
     let code = line.trim_start();
@@ -214,12 +225,15 @@ fn uncomment(line: &str) -> String {
 pub fn restore(cut: &Cut) -> String {
     let mut lines = cut.text.split_inclusive('\n');
     let mut source = String::new();
-    let mut at = 0;
+    let mut next_line = 0;
     for change in &cut.changes {
-        source.extend(lines.by_ref().take(change.at - at));
+        let unchanged = lines.by_ref().take(change.at - next_line);
+        source.extend(unchanged);
+
+        // Put the original lines back, and skip those that took their place.
         source.extend(change.original.iter().map(String::as_str));
         lines.by_ref().take(change.inserted).for_each(drop);
-        at = change.at + change.inserted;
+        next_line = change.at + change.inserted;
     }
     source.extend(lines);
     source
@@ -246,6 +260,7 @@ fn elect() {
 // an end of a sentence
 ";
 
+    /// Cuts the solutions of these parts out of [`SOURCE`], and checks that this can be undone.
     fn without(parts: &[&str]) -> Cut {
         let cut = cut(SOURCE, |part| Ok(parts.contains(&part))).unwrap();
         assert_eq!(restore(&cut), SOURCE);
@@ -265,6 +280,8 @@ fn elect() {
             .collect();
         assert_eq!(solution[0], "    vote();\n");
         assert!(solution.contains(&&"    compare_logs();\n".to_owned()));
+
+        // Only the inner region is cut, and then neither.
         let half = without(&["3B"]).text;
         assert_eq!(
             half,

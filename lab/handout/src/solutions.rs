@@ -1,5 +1,7 @@
-//! The model solutions of labs 3 to 5. `solutions/` holds only the files that differ from a
-//! handout, under the paths that they have there, so it must be laid over one to be built.
+//! Assembles a workspace in which the model solutions of labs 3 to 5 can be built.
+//!
+//! `solutions/` holds only the files that a learner would change in a *handout*, the copy of the
+//! labs with stubs. So this module generates a handout, and lays those files over it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,10 +10,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 
 use crate::cuts::Cuts;
-use crate::plan::{Asked, File, Plan, Track, lies_in, names, tracked};
+use crate::plan::{Asked, File, Plan, Track, lies_in};
+use crate::settings::names;
+use crate::sources::tracked;
 use crate::tree::write_tree_except;
 
-/// Relative to the repository.
+/// The folder of the model solutions, relative to the repository.
 pub const FOLDER: &str = "solutions";
 
 /// The source files of the model solutions, by their paths in a handout.
@@ -31,11 +35,12 @@ pub fn files(root: &Path) -> Result<BTreeMap<PathBuf, File>> {
 pub fn in_handout(root: &Path) -> Result<BTreeMap<PathBuf, File>> {
     let labs = names(root, "3-5,kv3")?;
     let solved = names(root, "2")?;
-    // The model solutions are taken whole, so the rules that quote them need not fit an edit.
+    // Cuts find their place by quoting code, so they may fail once a reader has edited a model
+    // solution. Those files are taken whole here, so their cuts are skipped.
     let cuts = Cuts::read_for(root, |file| !lies_in(file, FOLDER))?;
     let asked = Asked { track: Track::Course, labs, solved };
     let omitted = asked.unwanted_labs();
-    let mut plan = Plan::without(root, asked, &omitted, &cuts)?;
+    let mut plan = Plan::omitting_labs(root, asked, &omitted, &cuts)?;
 
     for (path, file) in files(root)? {
         ensure!(
@@ -65,16 +70,8 @@ fn write_linked(root: &Path, files: BTreeMap<PathBuf, File>) -> Result<()> {
     let (linked, copied): (BTreeMap<_, _>, _) = files.into_iter().partition(is_linked);
 
     for (path, file) in &linked {
-        let link = tree.join(path);
-        let original = root.join(&file.source);
-        ensure!(
-            !has_own_edits(&link, &original),
-            "{} is no longer a link, and has changes that {} lacks. Move it there, or delete it",
-            link.display(),
-            original.display()
-        );
         // Remove the link first, so that nothing is ever written through it.
-        let _ = fs::remove_file(link);
+        remove_link(&tree.join(path), &root.join(&file.source))?;
     }
 
     write_tree_except(&copied, &tree, Some(&tree.join("target")))?;
@@ -85,6 +82,18 @@ fn write_linked(root: &Path, files: BTreeMap<PathBuf, File>) -> Result<()> {
         std::os::unix::fs::symlink(root.join(&file.source), &link)
             .with_context(|| format!("cannot create the link {}", link.display()))?;
     }
+    Ok(())
+}
+
+/// Removes the link of an earlier run, if there is one. Fails if that would lose somebody's work.
+fn remove_link(link: &Path, original: &Path) -> Result<()> {
+    ensure!(
+        !has_own_edits(link, original),
+        "{} is no longer a link, and has changes that {} lacks. Move it there, or delete it",
+        link.display(),
+        original.display()
+    );
+    let _ = fs::remove_file(link);
     Ok(())
 }
 

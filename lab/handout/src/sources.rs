@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 
-use crate::git;
+use crate::repository::git;
 
 /// Cargo's settings, to which `make dist` adds the place of the vendored crates.
 const CARGO_CONFIG: &str = ".cargo/config.toml";
@@ -34,7 +34,7 @@ pub fn tracked(root: &Path) -> Result<Vec<String>> {
 /// LF, and cargo still finds the vendored crates of a source archive.
 pub fn read_source(root: &Path, name: &str) -> Result<Vec<u8>> {
     let bytes = fs::read(root.join(name)).with_context(|| name.to_owned())?;
-    let mut text = match String::from_utf8(bytes) {
+    let text = match String::from_utf8(bytes) {
         // Check first, because in an unoptimised build `contains` is much faster than `replace`.
         Ok(text) if text.contains('\r') => text.replace("\r\n", "\n"),
         Ok(text) => text,
@@ -42,23 +42,29 @@ pub fn read_source(root: &Path, name: &str) -> Result<Vec<u8>> {
     };
 
     if name == CARGO_CONFIG {
-        let vendor = std::path::absolute(root.join("vendor"))?.display().to_string();
-        let quoted = vendor.replace('\\', "\\\\").replace('"', "\\\"");
-        text = text.replace(VENDORED, &format!("directory = \"{quoted}\"\n"));
+        return Ok(with_absolute_vendor_path(root, &text)?.into_bytes());
     }
     Ok(text.into_bytes())
 }
 
-/// Adds the files in `folder`, which is relative to `root` and is empty or ends in a slash.
+/// Rewrites the setting [`VENDORED`] in cargo's configuration, if it is there.
+fn with_absolute_vendor_path(root: &Path, config: &str) -> Result<String> {
+    let vendor = std::path::absolute(root.join("vendor"))?.display().to_string();
+    let escaped = vendor.replace('\\', "\\\\").replace('"', "\\\"");
+    Ok(config.replace(VENDORED, &format!("directory = \"{escaped}\"\n")))
+}
+
+/// Adds the files below `folder` to `names`. The folder is relative to `root`, and is empty or ends
+/// in a slash. `ignored` has the patterns of the `.gitignore` files above it.
 fn walk(
     root: &Path,
     folder: &str,
-    mut ignored: Vec<Pattern>,
+    mut ignored: Vec<IgnorePattern>,
     names: &mut BTreeSet<String>,
 ) -> Result<()> {
     let here = root.join(folder);
     let patterns = fs::read_to_string(here.join(".gitignore")).unwrap_or_default();
-    ignored.extend(patterns.lines().filter_map(|line| Pattern::parse(folder, line)));
+    ignored.extend(patterns.lines().filter_map(|line| IgnorePattern::parse(folder, line)));
 
     for entry in fs::read_dir(&here).with_context(|| here.display().to_string())? {
         let entry = entry.with_context(|| here.display().to_string())?;
@@ -85,15 +91,15 @@ fn walk(
 /// one `*`. The crate `ignore` knows all forms, but a learner's first command would have to build
 /// it.
 #[derive(Clone)]
-struct Pattern {
+struct IgnorePattern {
     /// A path from the root if `is_path`, and otherwise a name in any folder.
     text: String,
     is_path: bool,
     only_folders: bool,
 }
 
-impl Pattern {
-    fn parse(folder: &str, line: &str) -> Option<Pattern> {
+impl IgnorePattern {
+    fn parse(folder: &str, line: &str) -> Option<IgnorePattern> {
         let line = line.trim();
         if line.is_empty() || line.starts_with('#') {
             return None;
@@ -104,7 +110,7 @@ impl Pattern {
         let is_path = text.contains('/');
         let text =
             if is_path { [folder, text.trim_start_matches('/')].concat() } else { text.into() };
-        Some(Pattern { text, is_path, only_folders: line.ends_with('/') })
+        Some(IgnorePattern { text, is_path, only_folders: line.ends_with('/') })
     }
 
     fn matches(&self, path: &str, name: &str, is_folder: bool) -> bool {

@@ -1,4 +1,7 @@
 //! A handout as a learner gets it, and the corrections that `--update` merges into it later.
+//!
+//! A *handout* is a git repository with the labs, from which the rules in `lab/handout/data/*.cuts`
+//! have removed the solutions. Most of these tests run the real program and the real git.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -51,6 +54,14 @@ impl Repository {
         self.git(&[identity, &["commit", "--quiet", "--message=x"], options].concat());
     }
 
+    /// Runs the `git diff … >correction.patch` that an update has suggested, and returns the patch.
+    fn suggested_patch(&self, update_output: &str) -> String {
+        let (_, command) = update_output.split_once("run: git diff ").unwrap();
+        let mut arguments = vec!["diff"];
+        arguments.extend(command.split(' ').take_while(|word| !word.starts_with('>')));
+        self.git(&arguments)
+    }
+
     fn has(&self, file: &str) -> bool {
         self.folder.join(file).exists()
     }
@@ -88,7 +99,8 @@ fn the_lists_fit_the_sources() {
     }
 }
 
-/// solutions/README.md invites such edits. Only a real handout needs the rules that they break.
+/// solutions/README.md invites readers to edit the model solutions. That may break the rules which
+/// quote them, but must not keep the reader from testing the edit.
 #[test]
 fn an_edited_model_solution_can_be_tested() {
     let root = handout::root().unwrap();
@@ -100,6 +112,7 @@ fn an_edited_model_solution_can_be_tested() {
     let files = handout::solutions::in_handout(copy.path()).unwrap();
     assert_eq!(files[Path::new("raft/src/raft.rs")].text(), "// mine\n");
 
+    // A handout for learners does need those rules, so it is refused.
     let asked = Asked { track: Track::Course, labs: vec!["3a".into()], solved: Vec::new() };
     assert!(Plan::new(copy.path(), asked).unwrap_err().to_string().contains("no longer matches"));
 }
@@ -133,10 +146,7 @@ fn a_handout_takes_corrections() {
     assert_eq!(repo.git(&["status", "--short"]), "");
 
     // The patch for learners without a clone applies, although a file in it is binary.
-    let (_, command) = printed.split_once("run: git diff ").unwrap();
-    let arguments = command.split(' ').take_while(|word| !word.starts_with('>'));
-    let arguments: Vec<&str> = ["diff"].into_iter().chain(arguments).collect();
-    repo.write(".git/correction.patch", &repo.git(&arguments));
+    repo.write(".git/correction.patch", &repo.suggested_patch(&printed));
     repo.git(&["apply", "--check", "--reverse", ".git/correction.patch"]);
 
     // A second update changes nothing, and one for other parts is refused.
@@ -147,7 +157,8 @@ fn a_handout_takes_corrections() {
     repo.remove();
 }
 
-/// The crate's root is the learner's file by then, and must still come to declare the new module.
+/// An update can add the optional lab `kv3`. It must then declare that lab's module in
+/// `kvraft/src/lib.rs`, without losing what the learner has written in that file.
 #[test]
 fn a_correction_adds_the_classic_lab() {
     let repo = Repository::new("with-classic-lab");
@@ -160,9 +171,13 @@ fn a_correction_adds_the_classic_lab() {
 
     let with_classic_lab = ["--labs", "4,kv3", "--solved", "2-3"];
     repo.update(&with_classic_lab);
+
+    // The crate's root has both changes.
     let crate_root = repo.read("kvraft/src/lib.rs");
     assert!(crate_root.starts_with("// mine\n"), "{crate_root}");
     assert_eq!(crate_root.matches("\npub mod append;\n").count(), 1, "{crate_root}");
+
+    // The new lab comes with its stubs, its tests and its rows in the README.
     assert!(repo.read("kvraft/src/append/machine.rs").contains("todo!(\"KV3A: "));
     assert!(repo.read("kvraft/tests/lab/main.rs").contains("mod append;"));
     assert!(repo.read("README.md").contains("`cargo lab test kv3b`"));

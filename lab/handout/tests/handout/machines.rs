@@ -1,4 +1,5 @@
-//! Handouts on machines that are set up differently from ours.
+//! A handout, the learners' copy of the labs, must not depend on the machine that generates it. The
+//! sources may come from an archive or have Windows line endings, and git may have any settings.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,7 +21,22 @@ fn succeed(command: &mut Command) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// The copy lies in another repository that ignores it, and all its lines end in CRLF.
+/// The content of a source file with Windows line endings. A binary file stays as it is.
+fn read_with_crlf(root: &Path, name: &str) -> Vec<u8> {
+    match String::from_utf8(handout::read_source(root, name).unwrap()) {
+        Ok(text) => text.replace('\n', "\r\n").into_bytes(),
+        Err(binary) => binary.into_bytes(),
+    }
+}
+
+/// The handout with labs 1 to 5 that the sources in `root` give.
+fn default_handout(root: &Path, track: Track) -> Plan {
+    let labs = handout::names(root, "1-5c").unwrap();
+    Plan::new(root, Asked { track, labs, solved: Vec::new() }).unwrap()
+}
+
+/// An unpacked archive has no `.git`. To make matters worse, this one lies in another repository
+/// that ignores it, and all its lines end in CRLF.
 #[test]
 fn an_archive_gives_the_same_handout_as_a_clone() {
     let root = handout::root().unwrap();
@@ -30,12 +46,7 @@ fn an_archive_gives_the_same_handout_as_a_clone() {
 
     let copy = outer.join("an archive");
     let names = handout::tracked(&root).unwrap();
-    let with_crlf =
-        |name: &String| match String::from_utf8(handout::read_source(&root, name).unwrap()) {
-            Ok(text) => text.replace('\n', "\r\n").into_bytes(),
-            Err(binary) => binary.into_bytes(),
-        };
-    handout::write(names.iter().map(|name| (name, with_crlf(name))), &copy).unwrap();
+    handout::write(names.iter().map(|name| (name, read_with_crlf(&root, name))), &copy).unwrap();
 
     // Without git, the archive's own `.gitignore` and cargo's cache tag must still hide these
     // files.
@@ -45,12 +56,8 @@ fn an_archive_gives_the_same_handout_as_a_clone() {
     assert_eq!(handout::tracked(&copy).unwrap(), names);
 
     for track in Track::ALL {
-        let files = |root: &Path| {
-            let labs = handout::names(root, "1-5c").unwrap();
-            Plan::new(root, Asked { track, labs, solved: Vec::new() }).unwrap().files
-        };
-        let from_clone = files(&root);
-        let from_archive = files(&copy);
+        let from_clone = default_handout(&root, track).files;
+        let from_archive = default_handout(&copy, track).files;
         assert!(from_clone.keys().eq(from_archive.keys()));
         for (path, file) in from_clone {
             assert_eq!(from_archive[&path].text(), file.text(), "{}", path.display());
@@ -59,6 +66,7 @@ fn an_archive_gives_the_same_handout_as_a_clone() {
     fs::remove_dir_all(outer).unwrap();
 }
 
+/// The vendored crates are not copied, so their relative path must become an absolute one.
 #[test]
 fn a_copy_of_the_source_archive_finds_the_vendored_crates() {
     let root = empty_folder("vendored");
@@ -75,7 +83,9 @@ fn the_commit_of_a_handout_ignores_personal_settings() {
 
     // With these settings, signing a commit would fail, and two of its files would be ignored.
     let settings = format!(
-        "[commit]\ngpgsign = true\n[gpg]\nprogram = false\n[core]\nexcludesFile = \"{}\"\n",
+        "[commit]\ngpgsign = true\n\
+         [gpg]\nprogram = false\n\
+         [core]\nexcludesFile = \"{}\"\n",
         home.join("ignore").display()
     );
     handout::write([("config", &*settings), ("ignore", "Cargo.lock\n.cargo/\n")], &home).unwrap();

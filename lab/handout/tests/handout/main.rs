@@ -3,3 +3,5 @@
 mod learner;
 mod machines;
 mod pages;
+mod plans;
+mod selection;

@@ -1,124 +1,18 @@
-//! A handout describes itself: what its documents name is in it.
+//! A handout, the learners' copy of the labs, lacks much of this repository. Every module, page,
+//! command, test and link that its files mention must nevertheless exist in it.
 //!
 //! These tests examine a [`Plan`], which is a handout in memory. A test that searches texts also
 //! requires a minimum number of hits, so that a broken search cannot pass by finding nothing.
-//!
-//! Parts are named as on the command line: `4` is a lab, `4a` one of its parts, and `kv3` the
-//! *classic lab*, an older form of the key/value service.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use handout::{Asked, Plan, Track, names, root};
+use handout::{Plan, Track, names, root};
 
-/// The handout for the options `--track`, `--labs` and `--solved`.
-fn plan(track: Track, labs: &str, solved: Option<&str>) -> Plan {
-    let root = root().unwrap();
-    let labs = names(&root, labs).unwrap();
-    let solved = solved.map(|parts| names(&root, parts).unwrap()).unwrap_or_default();
-    Plan::new(&root, Asked { track, labs, solved }).unwrap()
-}
+use crate::plans::{enclosed, has_path, plan, plans, texts};
 
-/// The largest and the smallest handout of each track.
-fn plans() -> impl Iterator<Item = (Track, Plan)> {
-    let both = |track| ["1-5c,kv3", "4"].map(|labs| (track, plan(track, labs, None)));
-    Track::ALL.into_iter().flat_map(both)
-}
-
-/// Whether the handout has this file or folder.
-fn has_path(plan: &Plan, path: &str) -> bool {
-    plan.files.keys().any(|file| file.starts_with(path))
-}
-
-/// The paths and the texts of the files with this extension.
-fn texts<'a>(plan: &'a Plan, extension: &str) -> impl Iterator<Item = (&'a Path, &'a str)> {
-    plan.files
-        .iter()
-        .filter(move |(path, _)| path.extension() == Some(extension.as_ref()))
-        .map(|(path, file)| (path.as_path(), file.text()))
-}
-
-/// The pieces of `text` that stand between `opening` and `closing`, which do not nest.
-fn enclosed(text: &str, opening: char, closing: char) -> impl Iterator<Item = &str> {
-    text.split([opening, closing]).skip(1).step_by(2)
-}
-
-#[test]
-fn a_handout_has_only_the_labs_that_were_asked_for() {
-    for (labs, solved, optional_crates) in [
-        ("4", Some("2-3"), &[][..]),
-        ("1", None, &["mapreduce"]),
-        ("5b", None, &["shardkv"]),
-        ("3", Some("1-2,4-5"), &["mapreduce", "shardkv"]),
-    ] {
-        let plan = plan(Track::Course, labs, solved);
-        let text = |path: &str| plan.files[Path::new(path)].text();
-        for (name, guide) in [("mapreduce", "1-mapreduce.md"), ("shardkv", "5-shards.md")] {
-            let wanted = optional_crates.contains(&name);
-            assert_eq!(has_path(&plan, name), wanted, "{labs}");
-            for path in ["Cargo.toml", "lab/src/parts.rs"] {
-                assert_eq!(text(path).contains(&format!("{name:?}")), wanted, "{labs}: {path}");
-            }
-            assert_eq!(text("docs/labs/overview.md").contains(guide), wanted, "{labs}");
-            assert!(wanted || !text("README.md").contains(name), "{labs}: asked to write {name}");
-        }
-    }
-}
-
-#[test]
-fn the_readme_names_the_stubs_that_the_requested_parts_build_on() {
-    for (labs, solved, stubs) in [
-        ("4", None, "2 3A 3B 3C 3D"),
-        ("4a", Some("3a"), "3B 3C"),
-        ("kv3b", Some("3"), "4A 4C KV3A"),
-        ("4", Some("2-3"), ""),
-    ] {
-        let plan = plan(Track::Course, labs, solved);
-        let readme = plan.files[Path::new("README.md")].text();
-
-        // The line after the notice has a link for each such part.
-        let mut from_notice = readme.lines().skip_while(|line| !line.contains("stubs in this"));
-        let links = enclosed(from_notice.nth(1).unwrap_or_default(), '[', ']');
-        assert_eq!(links.collect::<Vec<_>>().join(" "), stubs, "{labs}");
-        assert_eq!(readme.contains("- `raft/src/raft.rs`"), stubs.contains("3B"), "{labs}");
-    }
-}
-
-#[test]
-fn the_classic_lab_comes_only_on_request_and_without_our_sessions() {
-    for (labs, solved, has_lab, editable) in [
-        ("1-5c", None, false, "kvraft/src/"),
-        ("kv3", Some("2-4"), true, "kvraft/src/append/"),
-        ("4a,kv3a", Some("2-3"), true, "kvraft/src/"),
-        ("kv3b", Some("2-4,kv3a"), true, "kvraft/src/append/"),
-        ("5", Some("2-4,kv3"), true, ""),
-    ] {
-        let plan = plan(Track::Course, labs, solved);
-        let text = |path: &str| plan.files[Path::new(path)].text();
-        for path in ["kvraft/src/append", "kvraft/tests/lab/append", "docs/labs/classic.md"] {
-            assert_eq!(has_path(&plan, path), has_lab, "{labs}: {path}");
-        }
-        assert_eq!(text("kvraft/src/lib.rs").contains("mod append;"), has_lab, "{labs}");
-        assert_eq!(text("docs/labs/overview.md").contains("classic"), has_lab, "{labs}");
-
-        let of_kvraft = text("editable.txt").lines().filter(|line| line.starts_with("kvraft"));
-        assert_eq!(of_kvraft.collect::<String>(), editable, "{labs}");
-
-        assert_no_sessions(&plan, labs);
-    }
-}
-
-/// The library's own solution, which uses sessions, must not be shipped or even mentioned.
-fn assert_no_sessions(plan: &Plan, labs: &str) {
-    for (path, file) in &plan.files {
-        let is_from_library = ["kvraft/src/append", "rsm/src/extensions"]
-            .iter()
-            .any(|folder| file.source.starts_with(folder));
-        let mentions_sessions =
-            ["sessions::", "SESSION_WINDOW"].iter().any(|name| file.text().contains(name));
-        assert!(!is_from_library && !mentions_sessions, "{labs}: {}", path.display());
-    }
-}
+/// Every part of every lab, in the syntax of `--labs`.
+const ALL_PARTS: &str = "1-kv3";
 
 /// The names in the lines `mod name;`, except for modules with a `#[path]`.
 fn declared_modules(source: &str) -> impl Iterator<Item = &str> {
@@ -141,7 +35,7 @@ fn has_module(plan: &Plan, parent: &Path, name: &str) -> bool {
 /// Finds without a build what `make handout-check` would report as a compile error.
 #[test]
 fn a_handout_has_the_modules_that_it_declares() {
-    let solved = Track::ALL.map(|track| (track, plan(track, "1-kv3", Some("1-kv3"))));
+    let solved = Track::ALL.map(|track| (track, plan(track, ALL_PARTS, Some(ALL_PARTS))));
     for (track, plan) in plans().chain(solved) {
         let mut missing = Vec::new();
         let mut checked = 0;
@@ -183,35 +77,6 @@ fn a_handout_has_the_pages_that_it_names() {
     }
 }
 
-#[test]
-fn the_readme_begins_with_the_first_open_part() {
-    let cases = [
-        ("1-5", None, "1"),
-        ("2", None, "2"),
-        ("3", Some("3a"), "3b"),
-        ("4-5", Some("2-3"), "4a"),
-        ("4", Some("2-4a"), "4b"),
-        ("5", Some("2-4"), "5a"),
-        ("kv3", Some("2-4"), "kv3a"),
-        ("kv3", Some("2-4,kv3a"), "kv3b"),
-    ];
-    for (labs, solved, first) in cases {
-        let plan = plan(Track::Course, labs, solved);
-        let readme = plan.files[Path::new("README.md")].text();
-        let after = |text: &str| readme.split(text).nth(1).unwrap().lines().next().unwrap();
-        assert_eq!(after("$ cargo lab test "), first);
-        assert!(readme.contains("cargo lab play"));
-        assert!(!readme.to_lowercase().contains("{first}") && !readme.contains("{played}"));
-
-        // The part's row in the table links to its guide.
-        let link = after(&format!("| [{}](", first.to_uppercase()));
-        let (guide_path, _) = link.split_once(')').unwrap();
-        let guide = plan.files[Path::new(guide_path)].text();
-        let title = if first.len() == 1 { format!("# Lab {first}") } else { first.to_uppercase() };
-        assert!(guide.contains(&title), "{link} is not the guide to {first}");
-    }
-}
-
 /// Whether a text in backticks is a path or a command that the handout lacks. It counts as a path
 /// if it begins with a folder of the handout.
 fn names_something_missing(plan: &Plan, quoted: &str) -> bool {
@@ -241,28 +106,58 @@ fn documents_name_no_command_and_no_file_that_the_handout_lacks() {
     }
 }
 
-/// The guides name tests in full, or abbreviate them with `…` at one end.
+/// The ways in which a guide names a test.
+enum TestName<'a> {
+    /// A name that ends with a part of the labs, such as `basic_4b`.
+    Full(&'a str),
+    /// `basic_…`
+    Prefix(&'a str),
+    /// `…_4b`
+    Suffix(&'a str),
+}
+
+impl<'a> TestName<'a> {
+    /// Returns `None` if the text does not look like the name of a test.
+    fn parse(text: &'a str, parts: &[String]) -> Option<TestName<'a>> {
+        if text.contains([' ', '\n', '(']) {
+            return None;
+        }
+        if let Some(prefix) = text.strip_suffix("_…") {
+            return Some(TestName::Prefix(prefix));
+        }
+        if let Some(suffix) = text.strip_prefix("…_") {
+            return Some(TestName::Suffix(suffix));
+        }
+        let ends_with_part = parts.iter().any(|part| text.ends_with(&format!("_{part}")));
+        ends_with_part.then_some(TestName::Full(text))
+    }
+
+    fn is_among(&self, words: &BTreeSet<&str>) -> bool {
+        match *self {
+            TestName::Full(name) => words.contains(name),
+            TestName::Prefix(prefix) => words.iter().any(|word| word.starts_with(prefix)),
+            TestName::Suffix(suffix) => words.iter().any(|word| word.ends_with(suffix)),
+        }
+    }
+}
+
+/// All words in the files below any folder `tests`, which include the names of the tests.
+fn words_in_tests(plan: &Plan) -> BTreeSet<&str> {
+    let sources = plan.files.iter().filter(|(path, _)| path.iter().any(|name| name == "tests"));
+    sources.flat_map(|(_, file)| file.text().split([' ', '(', ':', ',', '\n'])).collect()
+}
+
 #[test]
 fn the_tests_that_the_guides_name_exist() {
-    let plan = plan(Track::Course, "1-5c,kv3", None);
-    let sources = plan.files.iter().filter(|(path, _)| path.iter().any(|step| step == "tests"));
-    let words = sources.flat_map(|(_, file)| file.text().split([' ', '(', ':', ',', '\n']));
-    let words: BTreeSet<&str> = words.collect();
-    let parts = names(&root().unwrap(), "1-5c,kv3").unwrap();
+    let plan = plan(Track::Course, ALL_PARTS, None);
+    let words = words_in_tests(&plan);
+    let parts = names(&root().unwrap(), ALL_PARTS).unwrap();
 
     let mut checked = 0;
     for (path, guide) in plan.files.iter().filter(|(path, _)| path.starts_with("docs/labs")) {
-        for name in guide.text().split('`').filter(|word| !word.contains([' ', '\n', '('])) {
-            let exists = if let Some(start) = name.strip_suffix("_…") {
-                words.iter().any(|word| word.starts_with(start))
-            } else if let Some(end) = name.strip_prefix("…_") {
-                words.iter().any(|word| word.ends_with(end))
-            } else if parts.iter().any(|part| name.ends_with(&format!("_{part}"))) {
-                words.contains(name)
-            } else {
-                continue;
-            };
-            assert!(exists, "{}: there is no test {name}", path.display());
+        for text in guide.text().split('`') {
+            let Some(name) = TestName::parse(text, &parts) else { continue };
+            assert!(name.is_among(&words), "{}: there is no test {text}", path.display());
             checked += 1;
         }
     }
@@ -278,22 +173,27 @@ fn a_handout_has_the_book_with_its_predictions_folded() {
         assert!(raft.contains("(../pictures/figure-8/") && raft.contains("\nWrong design: "));
 
         let mut predictions = 0;
-        for (path, file) in
-            plan.files.iter().filter(|(path, _)| path.starts_with("docs/how-it-works"))
-        {
+        let book = plan.files.iter().filter(|(path, _)| path.starts_with("docs/how-it-works"));
+        for (path, file) in book {
             let place = format!("{}: {}", track.name(), path.display());
             for unwanted in ["<!--", "solutions/", "lab experiment", "this change:"] {
                 assert!(!file.text().contains(unwanted), "{place} has {unwanted}");
             }
-            for rest in file.text().split("**Predict").skip(1) {
-                let (before, _) = rest.split_once("The harm").unwrap();
-                let is_folded = before.contains("<details>") && !before.contains("</details>");
-                assert!(is_folded, "{place}: the answer is open:{before}");
+            for prediction in file.text().split("**Predict").skip(1) {
+                assert_answer_is_folded(prediction, &place);
                 predictions += 1;
             }
         }
         assert!(predictions > 10, "only {predictions} predictions were found");
     }
+}
+
+/// The book asks its reader to predict how a wrong design fails. The answer, which begins with
+/// "The harm", must be hidden in a `<details>` element.
+fn assert_answer_is_folded(prediction: &str, place: &str) {
+    let (before, _) = prediction.split_once("The harm").unwrap();
+    let is_folded = before.contains("<details>") && !before.contains("</details>");
+    assert!(is_folded, "{place}: the answer is open:{before}");
 }
 
 /// The targets of a page's Markdown links, except for those on the web.
@@ -320,10 +220,12 @@ fn has_link_target(plan: &Plan, page: &Path, link: &str) -> bool {
     let (address, anchor) = link.split_once('#').unwrap_or((link, ""));
     let target = resolve(page, address);
     if anchor.is_empty() {
+        // Paths are sorted, so the files of a folder directly follow the folder's own path.
         let first_below = plan.files.range(target.clone()..).next();
         return first_below.is_some_and(|(file, _)| file.starts_with(&target));
     }
 
+    // An anchor differs from its heading in case and punctuation, so both are ignored.
     let Some(file) = plan.files.get(&target) else { return false };
     let letters = |text: &str| text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
     file.text().lines().any(|line| line.starts_with('#') && letters(line) == letters(anchor))
