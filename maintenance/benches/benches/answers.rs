@@ -1,4 +1,5 @@
-//! Checks whether histories of many families are decided in time and within the memory limit.
+//! Measures how often porcupine, the linearizability checker, reaches a verdict on generated
+//! histories before it runs out of time or memory, and whether that verdict is right.
 //!
 //! ```text
 //! cargo bench -p benches --bench answers            the table
@@ -26,6 +27,11 @@ const MEMORY_LIMIT: usize = 256 << 20;
 /// The length of each history.
 const OPERATIONS: usize = 2000;
 
+// Each family gets a row for every combination of these two.
+const CLIENT_COUNTS: [usize; 3] = [5, 20, 100];
+const CRASHED_SHARES: [f64; 3] = [0.0, 0.05, 0.2];
+
+/// A data type, with the variant of its workload.
 #[derive(Clone, Copy)]
 enum Family {
     Queue,
@@ -51,8 +57,9 @@ struct Row {
     family: Family,
     /// The number of histories that were decided within the limits.
     answered: usize,
+    /// How many of those verdicts were wrong.
     wrong: usize,
-    /// The duration of each check, whether it came to an answer or not.
+    /// The duration of each check, whether it came to an answer or not. `measure` sorts them.
     times: Vec<Duration>,
 }
 
@@ -61,13 +68,8 @@ impl Row {
         let mut row = Row { family, answered: 0, wrong: 0, times: Vec::new() };
         for violated in [false, true] {
             for seed in 0..seeds {
-                row.add_history(&Shape {
-                    clients,
-                    operations: OPERATIONS,
-                    crashed,
-                    violated,
-                    seed,
-                });
+                let shape = Shape { clients, operations: OPERATIONS, crashed, violated, seed };
+                row.add_history(&shape);
             }
         }
         row.times.sort();
@@ -103,19 +105,24 @@ impl Row {
         let report = check_operations(model, &history, &options).expect("a history");
         let verdict = report.verdict();
         self.times.push(start.elapsed());
+        self.count(shape, verdict);
 
-        let expected = if shape.violated { Verdict::Illegal } else { Verdict::Ok };
+        let shows_misses = requested_families().len() == 1;
+        if shows_misses && verdict != expected_verdict(shape) {
+            println!("  {verdict:?}: {shape:?} {:?}", report.limit());
+        }
+    }
+
+    fn count(&mut self, shape: &Shape, verdict: Verdict) {
+        if verdict == Verdict::Unknown {
+            return;
+        }
+        self.answered += 1;
+
         // If values repeat, some other write may happen to explain the planted violation.
         let is_uncertain = shape.violated && matches!(self.family, Family::Register(Writes::Few));
-        if verdict != Verdict::Unknown {
-            self.answered += 1;
-            if verdict != expected && !is_uncertain {
-                self.wrong += 1;
-            }
-        }
-
-        if verdict != expected && requested_families().len() == 1 {
-            println!("  {verdict:?}: {shape:?} {:?}", report.limit());
+        if verdict != expected_verdict(shape) && !is_uncertain {
+            self.wrong += 1;
         }
     }
 
@@ -128,6 +135,10 @@ impl Row {
         print!("{label:<34} {answered:>3} of {histories:<3} ");
         println!("{median:>8.1} ms {worst:>8.1} ms {wrong:>4}");
     }
+}
+
+fn expected_verdict(shape: &Shape) -> Verdict {
+    if shape.violated { Verdict::Illegal } else { Verdict::Ok }
 }
 
 /// The arguments, without options such as the `--bench` that cargo adds.
@@ -146,8 +157,8 @@ fn main() {
         if !requested.is_empty() && !requested.iter().any(|wanted| name == wanted) {
             continue;
         }
-        for clients in [5, 20, 100] {
-            for crashed in [0.0, 0.05, 0.2] {
+        for clients in CLIENT_COUNTS {
+            for crashed in CRASHED_SHARES {
                 let row = Row::measure(family, clients, crashed, seeds);
                 row.print(&format!("{name}, {clients} clients, {:.0}%", crashed * 100.0));
                 histories += row.times.len();

@@ -1,5 +1,5 @@
-//! The cost of appending to the log, by its length: the core, the records on the disk, and the
-//! delivery to the service.
+//! Measures whether appending to Raft's log gets slower as the log grows. The time includes Raft's
+//! own logic, saving the entry, and delivering it to the service.
 //!
 //! The group has only one server, so only the append path is measured. There are no snapshots.
 
@@ -13,7 +13,7 @@ use raft::{ApplyMsg, Options, Raft};
 const APPENDS: u64 = 1000;
 
 /// A server that leads a group of one, with this number of entries in its log.
-fn leader(entries: u64) -> (Raft, channel::Receiver<ApplyMsg>) {
+fn start_leader(entries: u64) -> (Raft, channel::Receiver<ApplyMsg>) {
     let network = labrpc::Network::new();
     let end = network.make_end("self").expect("the only end");
     let persister = labrt::Persister::new();
@@ -45,7 +45,7 @@ fn append(raft: &Raft, applied: &channel::Receiver<ApplyMsg>, entries: u64) {
 /// The time of the last [`APPENDS`] appends to a new log that ends up with `length` entries.
 #[expect(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 fn time_last_appends(length: u64) -> Duration {
-    let (raft, applied) = leader(length - APPENDS);
+    let (raft, applied) = start_leader(length - APPENDS);
 
     let start = Instant::now();
     append(&raft, &applied, APPENDS);
@@ -55,7 +55,7 @@ fn time_last_appends(length: u64) -> Duration {
     elapsed
 }
 
-fn append_at(criterion: &mut Criterion) {
+fn append_by_log_length(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("1000 appends to a log of");
     group.sample_size(20);
     for length in [1_000_u64, 10_000, 100_000] {
@@ -67,5 +67,5 @@ fn append_at(criterion: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, append_at);
+criterion_group!(benches, append_by_log_length);
 criterion_main!(benches);

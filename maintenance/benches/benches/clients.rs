@@ -24,52 +24,76 @@ use tester::{Cluster, ClusterOptions};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// For each row: the back end, the number of clients, and the size of a value in bytes.
-const ROWS: [(&str, u64, usize); 12] = [
-    ("simulated", 1, 5),
-    ("simulated", 20, 5),
-    ("simulated", 200, 5),
-    ("simulated", 1000, 5),
-    ("simulated", 1, 1_000),
-    ("simulated", 1, 10_000),
-    ("simulated", 1, 100_000),
-    ("simulated", 1, 1_000_000),
-    ("threads", 1, 5),
-    ("threads", 20, 5),
-    ("threads", 100, 5),
-    ("threads", 200, 5),
-];
+/// Limits the data that a row writes, so that rows with large values make fewer Puts.
+const MAX_TOTAL_BYTES: u64 = 500_000_000;
+const MAX_TOTAL_PUTS: u64 = 40_000;
 
-/// The number of Puts of all clients together: 40,000, or as many as write 500 MB.
-fn total_puts(bytes: usize) -> u64 {
-    (500_000_000 / bytes as u64).min(40_000)
+/// The work that one row of the table measures.
+#[derive(Clone, Copy)]
+struct Load {
+    clients: u64,
+    value_bytes: usize,
 }
 
-/// All clients make their share of the Puts. Returns the duration of the shortest Put.
-fn puts(clients: u64, bytes: usize) -> Duration {
-    let cluster = Cluster::new(ClusterOptions::new(3), server::start);
-    let names = cluster.group(0).server_names();
-    let client = |number: u64| {
-        let client = cluster.make_client();
-        let clerk = Clerk::new(client.ends_to(&names)).expect("three servers");
-        labrt::spawn(move || {
-            let key = number.to_string();
-            let value = "v".repeat(bytes);
-            let mut shortest = Duration::MAX;
-            for version in 0..total_puts(bytes) / clients {
-                let start = labrt::now();
-                clerk.put(&key, &value, Version::new(version)).expect("nobody else writes");
-                shortest = shortest.min(start.elapsed());
-            }
-            shortest
-        })
-    };
+const SIMULATED_LOADS: &[Load] = &[
+    Load { clients: 1, value_bytes: 5 },
+    Load { clients: 20, value_bytes: 5 },
+    Load { clients: 200, value_bytes: 5 },
+    Load { clients: 1000, value_bytes: 5 },
+    Load { clients: 1, value_bytes: 1_000 },
+    Load { clients: 1, value_bytes: 10_000 },
+    Load { clients: 1, value_bytes: 100_000 },
+    Load { clients: 1, value_bytes: 1_000_000 },
+];
 
-    let clients: Vec<_> = (0..clients).map(client).collect();
-    let shortest = clients.into_iter().map(|client| client.join().expect("it ends"));
-    let shortest = shortest.min().expect("there are clients");
-    cluster.cleanup();
-    shortest
+const THREAD_LOADS: &[Load] = &[
+    Load { clients: 1, value_bytes: 5 },
+    Load { clients: 20, value_bytes: 5 },
+    Load { clients: 100, value_bytes: 5 },
+    Load { clients: 200, value_bytes: 5 },
+];
+
+impl Load {
+    /// The number of Puts of all clients together.
+    fn total_puts(self) -> u64 {
+        (MAX_TOTAL_BYTES / self.value_bytes as u64).min(MAX_TOTAL_PUTS)
+    }
+
+    /// Starts a cluster and runs all clients concurrently. Returns the shortest time of a Put.
+    fn run(self) -> Duration {
+        let cluster = Cluster::new(ClusterOptions::new(3), server::start);
+        let servers = cluster.group(0).server_names();
+
+        let mut tasks = Vec::new();
+        for number in 0..self.clients {
+            let client = cluster.make_client();
+            let clerk = Clerk::new(client.ends_to(&servers)).expect("three servers");
+            tasks.push(labrt::spawn(move || self.run_client(&clerk, &number.to_string())));
+        }
+
+        let times = tasks.into_iter().map(|task| task.join().expect("it ends"));
+        let shortest = times.min().expect("there are clients");
+        cluster.cleanup();
+        shortest
+    }
+
+    /// Like [`run`](Load::run), but in the simulator, so the result is in virtual time.
+    fn simulate(self) -> Duration {
+        let config = labrt::sim::Config::new(1).time_limit(Duration::from_secs(3600));
+        labrt::sim::run(config, move || self.run()).result.expect("a run without faults")
+    }
+
+    /// Makes one client's share of the Puts. Returns the time of the shortest.
+    fn run_client(self, clerk: &Clerk, key: &str) -> Duration {
+        let value = "v".repeat(self.value_bytes);
+        let mut shortest = Duration::MAX;
+        for version in 0..self.total_puts() / self.clients {
+            let start = labrt::now();
+            clerk.put(key, &value, Version::new(version)).expect("nobody else writes");
+            shortest = shortest.min(start.elapsed());
+        }
+        shortest
+    }
 }
 
 /// The CPU time of this process, which Linux counts in ticks of 10 ms.
@@ -90,49 +114,54 @@ fn peak_memory_kib() -> u64 {
 }
 
 /// Measures and prints one row. The peak of memory never falls, so each needs a new process.
-fn row(backend: &str, clients: u64, bytes: usize) {
+fn measure_row(backend: &str, load: Load) {
     let cpu_before = cpu_time();
     let memory_before = peak_memory_kib();
-    let begin = Instant::now();
-    let shortest = if backend == "threads" {
-        puts(clients, bytes)
-    } else {
-        let config = labrt::sim::Config::new(1).time_limit(Duration::from_secs(3600));
-        labrt::sim::run(config, move || puts(clients, bytes)).result.expect("a run without faults")
-    };
+    let start = Instant::now();
+    let shortest = if backend == "threads" { load.run() } else { load.simulate() };
 
-    let puts = total_puts(bytes) as f64;
-    let cpu_micros = (cpu_time() - cpu_before).as_secs_f64() * 1e6 / puts;
-    let memory_kib = (peak_memory_kib() - memory_before) as f64;
+    let micros_per_put = |total: Duration| total.as_secs_f64() * 1e6 / load.total_puts() as f64;
+    let cpu_micros = micros_per_put(cpu_time() - cpu_before);
+    let peak_kib = (peak_memory_kib() - memory_before) as f64;
+    let wall_micros = micros_per_put(start.elapsed());
+
+    let Load { clients, value_bytes } = load;
+    let shortest_micros = shortest.as_nanos() as f64 / 1e3;
+    let peak_mib = peak_kib / 1024.0;
+    let kib_per_client = peak_kib / clients as f64;
     println!(
-        "{backend:<10}{clients:>8}{bytes:>10}{cpu_micros:>12.1}{:>14.1}{:>12.0}{:>14.0}{:>12.0}",
-        begin.elapsed().as_secs_f64() * 1e6 / puts,
-        shortest.as_nanos() as f64 / 1e3,
-        memory_kib / 1024.0,
-        memory_kib / clients as f64,
+        "{backend:<10}{clients:>8}{value_bytes:>10}{cpu_micros:>12.1}{wall_micros:>14.1}\
+         {shortest_micros:>12.0}{peak_mib:>14.0}{kib_per_client:>12.0}"
     );
 }
 
-fn main() {
-    let arguments: Vec<String> =
-        std::env::args().skip(1).filter(|argument| !argument.starts_with('-')).collect();
-    if let [backend, clients, bytes] = &arguments[..] {
-        let clients = clients.parse().expect("a number of clients");
-        return row(backend, clients, bytes.parse().expect("the size of a value"));
-    }
+/// Prints the heading, and starts this program again for each row.
+fn measure_table() {
     println!(
         "{:<10}{:>8}{:>10}{:>12}{:>14}{:>12}{:>14}{:>12}",
         "", "clients", "bytes", "CPU µs/Put", "µs/Put", "shortest µs", "peak MiB", "KiB/client"
     );
 
     let program = std::env::current_exe().expect("the path of this program");
-    for (backend, clients, bytes) in ROWS {
-        let row = Command::new(&program)
-            .args([backend, &clients.to_string(), &bytes.to_string()])
-            .status();
-        assert!(
-            row.is_ok_and(|status| status.success()),
-            "{backend}, {clients} clients, {bytes} bytes"
-        );
+    for (backend, loads) in [("simulated", SIMULATED_LOADS), ("threads", THREAD_LOADS)] {
+        for Load { clients, value_bytes } in loads {
+            let arguments = [backend, &clients.to_string(), &value_bytes.to_string()];
+            let status = Command::new(&program).args(arguments).status();
+            let has_succeeded = status.is_ok_and(|status| status.success());
+            assert!(has_succeeded, "{backend}, {clients} clients, {value_bytes} bytes");
+        }
+    }
+}
+
+fn main() {
+    // Skip options, such as the `--bench` that cargo adds.
+    let arguments: Vec<String> =
+        std::env::args().skip(1).filter(|argument| !argument.starts_with('-')).collect();
+    if let [backend, clients, value_bytes] = &arguments[..] {
+        let clients = clients.parse().expect("a number of clients");
+        let value_bytes = value_bytes.parse().expect("the size of a value");
+        measure_row(backend, Load { clients, value_bytes });
+    } else {
+        measure_table();
     }
 }

@@ -1,11 +1,12 @@
-//! The time for encoding and decoding an AppendEntries request with three entries.
+//! Measures how long labgob, the codec of all RPCs, takes to encode and decode an AppendEntries
+//! request with three entries, and its reply. The types here imitate Raft's messages.
 
 use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// This type and the next two imitate Raft's messages.
 #[derive(Serialize, Deserialize)]
 struct Entry {
     term: u64,
@@ -30,6 +31,21 @@ struct AppendReply {
     conflict: Option<(u64, u64)>,
 }
 
+/// Adds one benchmark that encodes `message`, and one that decodes it.
+fn bench_message<M: Serialize + DeserializeOwned + 'static>(
+    criterion: &mut Criterion,
+    name: &str,
+    message: &M,
+) {
+    let bytes = labgob::encode(message).unwrap();
+    criterion.bench_function(&format!("encode {name}"), |bencher| {
+        bencher.iter(|| labgob::encode(black_box(message)))
+    });
+    criterion.bench_function(&format!("decode {name}"), |bencher| {
+        bencher.iter(|| labgob::decode::<M>(black_box(&bytes)))
+    });
+}
+
 fn codec(criterion: &mut Criterion) {
     let entry = |term| Entry { term, command: vec![7; 60] };
     let args = AppendEntries {
@@ -40,23 +56,10 @@ fn codec(criterion: &mut Criterion) {
         entries: (0..3).map(entry).collect(),
         commit: 1040,
     };
-
-    let bytes = labgob::encode(&args).unwrap();
-    criterion.bench_function("encode AppendEntries", |bencher| {
-        bencher.iter(|| labgob::encode(black_box(&args)))
-    });
-    criterion.bench_function("decode AppendEntries", |bencher| {
-        bencher.iter(|| labgob::decode::<AppendEntries>(black_box(&bytes)))
-    });
+    bench_message(criterion, "AppendEntries", &args);
 
     let reply = AppendReply { term: 12, success: true, conflict: None };
-    let bytes = labgob::encode(&reply).unwrap();
-    criterion.bench_function("encode AppendReply", |bencher| {
-        bencher.iter(|| labgob::encode(black_box(&reply)))
-    });
-    criterion.bench_function("decode AppendReply", |bencher| {
-        bencher.iter(|| labgob::decode::<AppendReply>(black_box(&bytes)))
-    });
+    bench_message(criterion, "AppendReply", &reply);
 }
 
 criterion_group!(benches, codec);

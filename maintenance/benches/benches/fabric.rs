@@ -1,4 +1,5 @@
-//! The cost of one call without any work in the handler: `cargo bench -p benches --bench fabric`.
+//! Measures the overhead of one RPC on labrpc's in-process network, both in the simulator and on OS
+//! threads: `cargo bench -p benches --bench fabric`.
 //!
 //! A call carries a small value in each direction. Simulated calls are measured within one run, so
 //! that the cost of starting a simulation is spread over many calls.
@@ -7,6 +8,7 @@ use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_m
 use labrpc::{ClientEnd, Method, Network, Server, Service};
 use labrt::sim;
 
+/// An RPC whose handler does next to no work.
 struct Double;
 
 impl Method for Double {
@@ -31,7 +33,7 @@ fn connect() -> (Network, ClientEnd) {
 fn simulate(calls: u64, callers: u64) {
     let run = sim::run(sim::Config::new(1), move || {
         let (_network, end) = connect();
-        let caller = |_| {
+        let spawn_caller = |_| {
             let end = end.clone();
             labrt::spawn(move || {
                 for number in 0..calls / callers {
@@ -40,9 +42,9 @@ fn simulate(calls: u64, callers: u64) {
             })
         };
 
-        let callers: Vec<_> = (0..callers).map(caller).collect();
-        for caller in callers {
-            caller.join().unwrap();
+        let tasks: Vec<_> = (0..callers).map(spawn_caller).collect();
+        for task in tasks {
+            task.join().unwrap();
         }
     });
     run.result.unwrap();

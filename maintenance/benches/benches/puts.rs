@@ -17,7 +17,7 @@ use tester::{Cluster, ClusterOptions};
 const PUTS: u64 = 1000;
 
 /// A cluster and a clerk that knows its leader.
-fn cluster() -> (Cluster, Clerk) {
+fn start_cluster() -> (Cluster, Clerk) {
     let cluster = Cluster::new(ClusterOptions::new(3), server::start);
     let client = cluster.make_client();
     let ends = client.ends_to(&cluster.group(0).server_names());
@@ -29,10 +29,21 @@ fn cluster() -> (Cluster, Clerk) {
 }
 
 /// Makes [`PUTS`] Puts of one key, which must have the version `first_version`.
-fn puts(clerk: &Clerk, first_version: u64) {
+fn make_puts(clerk: &Clerk, first_version: u64) {
     for number in first_version..first_version + PUTS {
         clerk.put("k", &number.to_string(), Version::new(number)).expect("nobody else writes");
     }
+}
+
+/// Runs a whole simulation, which starts a cluster and makes the Puts.
+fn simulate_puts() {
+    let config = labrt::sim::Config::new(1).time_limit(Duration::from_secs(600));
+    let run = labrt::sim::run(config, || {
+        let (cluster, clerk) = start_cluster();
+        make_puts(&clerk, 0);
+        cluster.cleanup();
+    });
+    run.result.expect("a run without faults");
 }
 
 fn sequential_puts(criterion: &mut Criterion) {
@@ -40,26 +51,16 @@ fn sequential_puts(criterion: &mut Criterion) {
     group.sample_size(10);
 
     group.bench_function("threads", |bencher| {
-        let (cluster, clerk) = cluster();
+        let (cluster, clerk) = start_cluster();
         let mut next = 0;
         bencher.iter(|| {
-            puts(&clerk, next);
+            make_puts(&clerk, next);
             next += PUTS;
         });
         cluster.cleanup();
     });
 
-    group.bench_function("simulated", |bencher| {
-        bencher.iter(|| {
-            let config = labrt::sim::Config::new(1).time_limit(Duration::from_secs(600));
-            let run = labrt::sim::run(config, || {
-                let (cluster, clerk) = cluster();
-                puts(&clerk, 0);
-                cluster.cleanup();
-            });
-            run.result.expect("a run without faults");
-        });
-    });
+    group.bench_function("simulated", |bencher| bencher.iter(simulate_puts));
     group.finish();
 }
 

@@ -16,17 +16,21 @@ use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, hosted};
 const SERVERS: usize = 5;
 /// The number of Gets of all clients together in one iteration.
 const GETS: usize = 5000;
+/// The size of Raft's state at which a server takes a snapshot.
+const SNAPSHOT_THRESHOLD_BYTES: usize = 64 * 1024;
 
-fn start(setup: ServerSetup, reads: Reads) -> Vec<Box<dyn Hosted>> {
+fn start_server(setup: ServerSetup, reads: Reads) -> Vec<Box<dyn Hosted>> {
     let ServerSetup { peers, me, persister, tuning, .. } = setup;
-    let replica = rsm::Options { peers, me, persister, max_raft_state: Some(1 << 16), tuning };
+    let max_raft_state = Some(SNAPSHOT_THRESHOLD_BYTES);
+    let replica = rsm::Options { peers, me, persister, max_raft_state, tuning };
     let server = KvServer::start(Options::new(replica)).expect("an empty disk").with_reads(reads);
     vec![hosted(server.services(), move || server.kill())]
 }
 
 /// A cluster whose leader has committed an entry, and clerks that know this leader.
-fn cluster(reads: Reads, clients: usize) -> (Cluster, Vec<Arc<Clerk>>) {
-    let cluster = Cluster::new(ClusterOptions::new(SERVERS), move |setup| start(setup, reads));
+fn start_cluster(reads: Reads, clients: usize) -> (Cluster, Vec<Arc<Clerk>>) {
+    let cluster =
+        Cluster::new(ClusterOptions::new(SERVERS), move |setup| start_server(setup, reads));
     let clerk = |_| {
         let client = cluster.make_client();
         let ends = client.ends_to(&cluster.group(0).server_names());
@@ -42,7 +46,7 @@ fn cluster(reads: Reads, clients: usize) -> (Cluster, Vec<Arc<Clerk>>) {
 }
 
 /// All clients work at the same time until each has made its share of the Gets.
-fn gets(clerks: &[Arc<Clerk>]) {
+fn make_gets(clerks: &[Arc<Clerk>]) {
     let share = GETS / clerks.len();
     let client = |clerk: &Arc<Clerk>| {
         let clerk = Arc::clone(clerk);
@@ -66,8 +70,8 @@ fn reads(criterion: &mut Criterion) {
         group.throughput(Throughput::Elements(GETS as u64));
         for (name, reads) in [("logged", Reads::Logged), ("read-index", Reads::ReadIndex)] {
             group.bench_function(BenchmarkId::new(name, clients), |bencher| {
-                let (cluster, clerks) = cluster(reads, clients);
-                bencher.iter(|| gets(&clerks));
+                let (cluster, clerks) = start_cluster(reads, clients);
+                bencher.iter(|| make_gets(&clerks));
                 cluster.cleanup();
             });
         }

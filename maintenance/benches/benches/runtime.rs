@@ -21,6 +21,7 @@ fn timed(count: u64, operations: impl FnOnce(u64) + Send + 'static) -> Duration 
     let run = sim::run(config, move || {
         let start = cpu_time();
         operations(count);
+        // The clock may not advance during a short sample, and criterion rejects a time of zero.
         cpu_time().saturating_sub(start).max(Duration::from_nanos(1))
     });
     run.result.expect("a benchmark does not fail")
@@ -51,6 +52,7 @@ fn spread_over_tasks(tasks: u64, count: u64, operation: impl Fn() + Clone + Send
     }
 }
 
+/// Spawns tasks that nobody joins, and yields after each so that it can finish.
 fn spawn_and_finish(count: u64) {
     let node = Node::current();
     for _ in 0..count {
@@ -97,6 +99,7 @@ fn channel_round_trip(count: u64) {
     }
 }
 
+/// Waits for values that a timer's callback sends, so that no second task is involved.
 fn oneshot_by_callback(count: u64) {
     for value in 0..count {
         let (sender, receiver) = oneshot::channel();

@@ -1,5 +1,6 @@
-//! Histories of clients that use a correct store. They are generated from a seed, with or without
-//! one violation.
+//! Generates inputs for the benchmarks of the linearizability checker. A small event simulation,
+//! [`play`], lets clients use a correct key/value store and records their history. There are two
+//! stores, [`versioned`] and [`append`], and a history of the first can be given one violation.
 //!
 //! Each operation takes effect at a random instant between call and return. Clients of the
 //! versioned store behave like the course's clients. They put with the version that they know; if
@@ -15,6 +16,12 @@ use porcupine::models::versioned_kv::{Input, Output};
 use porcupine::{Operation, Returned};
 use rand::{RngExt, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
+
+/// The clients make their first calls within this time.
+const MAX_START_NANOS: u64 = 1_000_000;
+
+/// The limit for a client's pause between an answer and its next call.
+const MAX_PAUSE_NANOS: u64 = 100_000;
 
 /// A violation of linearizability that can be planted in a history.
 #[derive(Clone, Copy)]
@@ -33,15 +40,15 @@ pub(crate) struct Family {
     pub(crate) clients: usize,
     pub(crate) keys: usize,
     pub(crate) operations: usize,
-    /// Share of puts that answer `ErrMaybe`.
-    pub(crate) maybe: f64,
+    /// The share of puts that answer `ErrMaybe`, which leaves open whether they took effect.
+    pub(crate) maybe_share: f64,
     pub(crate) violation: Option<Violation>,
     pub(crate) seed: u64,
 }
 
 impl Default for Family {
     fn default() -> Self {
-        Family { clients: 20, keys: 1, operations: 500, maybe: 0.0, violation: None, seed: 1 }
+        Family { clients: 20, keys: 1, operations: 500, maybe_share: 0.0, violation: None, seed: 1 }
     }
 }
 
@@ -57,19 +64,20 @@ enum Stage {
 /// one open operation each. Times are in nanoseconds.
 trait Workload {
     /// Begins an operation. Returns its duration as a multiple of the usual one.
-    fn call(&mut self, number: usize, now: u64, rng: &mut Xoshiro256PlusPlus) -> f64;
+    fn call(&mut self, client_id: usize, now: u64, rng: &mut Xoshiro256PlusPlus) -> f64;
     /// Executes the client's operation, which decides its output.
-    fn take_effect(&mut self, number: usize, now: u64);
+    fn take_effect(&mut self, client_id: usize, now: u64);
     /// Returns that output to the client.
-    fn finish(&mut self, number: usize, now: u64);
+    fn finish(&mut self, client_id: usize, now: u64);
 }
 
 /// Plays the events of all clients in the order of time.
 fn play(family: &Family, workload: &mut impl Workload) {
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(family.seed);
+    // The future events as (time, stage, client). `Reverse` puts the earliest on top.
     let mut agenda = BinaryHeap::new();
     for client in 0..family.clients {
-        agenda.push(Reverse((rng.random_range(0..1_000_000u64), Stage::Call, client)));
+        agenda.push(Reverse((rng.random_range(0..MAX_START_NANOS), Stage::Call, client)));
     }
 
     let mut calls_left = family.operations;
@@ -78,21 +86,25 @@ fn play(family: &Family, workload: &mut impl Workload) {
             Stage::Call if calls_left == 0 => {}
             Stage::Call => {
                 calls_left -= 1;
-                let stretch = workload.call(client, now, &mut rng);
-                // About a millisecond, sometimes much longer.
-                let length = 1e6 * (0.3 + 1.4 * rng.random::<f64>().powi(2)) * stretch;
-                let returned = now + length as u64;
-                agenda.push(Reverse((rng.random_range(now + 1..returned), Stage::Effect, client)));
-                agenda.push(Reverse((returned, Stage::Return, client)));
+                let slowdown = workload.call(client, now, &mut rng);
+                let return_time = now + (usual_duration_nanos(&mut rng) * slowdown) as u64;
+                let effect_time = rng.random_range(now + 1..return_time);
+                agenda.push(Reverse((effect_time, Stage::Effect, client)));
+                agenda.push(Reverse((return_time, Stage::Return, client)));
             }
             Stage::Effect => workload.take_effect(client, now),
             Stage::Return => {
                 workload.finish(client, now);
-                let pause = rng.random_range(1..100_000);
+                let pause = rng.random_range(1..MAX_PAUSE_NANOS);
                 agenda.push(Reverse((now + pause, Stage::Call, client)));
             }
         }
     }
+}
+
+/// Draws the duration of an operation, from 0.3 to 1.7 ms. Squaring makes short ones more likely.
+fn usual_duration_nanos(rng: &mut Xoshiro256PlusPlus) -> f64 {
+    1e6 * (0.3 + 1.4 * rng.random::<f64>().powi(2))
 }
 
 fn key_names(family: &Family) -> Vec<Arc<str>> {
@@ -112,7 +124,7 @@ struct Client {
     /// The number of its puts, which makes their values unique.
     puts: u32,
     /// The position of its open operation in the history.
-    open: usize,
+    open_position: usize,
     /// Whether that operation will answer `ErrMaybe`.
     loses_reply: bool,
 }
@@ -131,6 +143,8 @@ impl Stored {
     }
 }
 
+/// A store in which a put succeeds only if it names the key's present version, and its clients.
+/// Keys are numbers, which index both `keys` and `store`.
 struct VersionedWorkload {
     family: Family,
     keys: Vec<Arc<str>>,
@@ -156,31 +170,31 @@ impl VersionedWorkload {
 }
 
 impl Workload for VersionedWorkload {
-    fn call(&mut self, number: usize, now: u64, rng: &mut Xoshiro256PlusPlus) -> f64 {
-        let client = &mut self.clients[number];
+    fn call(&mut self, client_id: usize, now: u64, rng: &mut Xoshiro256PlusPlus) -> f64 {
+        let client = &mut self.clients[client_id];
         let key = *client.key.get_or_insert_with(|| rng.random_range(0..self.family.keys));
-        client.open = self.history.len();
-        client.loses_reply = !client.is_reading && rng.random_bool(self.family.maybe);
+        client.open_position = self.history.len();
+        client.loses_reply = !client.is_reading && rng.random_bool(self.family.maybe_share);
 
         let input = if client.is_reading {
             Input::Get { key: self.keys[key].clone() }
         } else {
             client.puts += 1;
             let version = client.versions.get(&key).copied().unwrap_or(0);
-            let value = format!("c{number}.{}", client.puts).into();
+            let value = format!("c{client_id}.{}", client.puts).into();
             Input::Put { key: self.keys[key].clone(), value, version }
         };
-        self.history.push(Operation::pending(number as i64, now, input));
+        self.history.push(Operation::pending(client_id as i64, now, input));
 
         // `ErrMaybe` comes only after a retry, so such a put takes longer.
         if client.loses_reply { 4.0 } else { 1.0 }
     }
 
-    fn take_effect(&mut self, number: usize, now: u64) {
-        let client = &self.clients[number];
+    fn take_effect(&mut self, client_id: usize, now: u64) {
+        let client = &self.clients[client_id];
         let key = client.key.expect("it called");
         let stored = &mut self.store[key];
-        let operation = &mut self.history[client.open];
+        let operation = &mut self.history[client.open_position];
 
         let result = match &operation.input {
             Input::Get { .. } if stored.version == 0 => Output::NoKey,
@@ -202,10 +216,11 @@ impl Workload for VersionedWorkload {
         self.maybe_repeat_put();
     }
 
-    fn finish(&mut self, number: usize, now: u64) {
-        let client = &mut self.clients[number];
+    fn finish(&mut self, client_id: usize, now: u64) {
+        let client = &mut self.clients[client_id];
         let key = client.key.expect("it called");
-        let returned = self.history[client.open].returned.as_mut().expect("it took effect");
+        let returned =
+            self.history[client.open_position].returned.as_mut().expect("it took effect");
         returned.time = now;
 
         match &returned.output {
@@ -241,16 +256,20 @@ pub(crate) fn versioned(family: &Family) -> Vec<Operation<Input, Output>> {
     let middle = family.operations / 2;
     match family.violation {
         Some(Violation::Stale) => make_get_stale(&mut history, middle),
-        Some(Violation::Lost) => {
-            let refused = history[middle..]
-                .iter_mut()
-                .filter_map(|operation| operation.returned.as_mut())
-                .find(|returned| returned.output == Output::Version);
-            refused.expect("a refused put").output = Output::Done;
-        }
+        Some(Violation::Lost) => acknowledge_rejected_put(&mut history[middle..]),
+        // A duplicate changes the store, so it was planted during the simulation.
         Some(Violation::Duplicate) | None => {}
     }
     history
+}
+
+/// Changes the answer of the first rejected put to success, so that its write seems to be lost.
+fn acknowledge_rejected_put(history: &mut [Operation<Input, Output>]) {
+    let rejected = history
+        .iter_mut()
+        .filter_map(|operation| operation.returned.as_mut())
+        .find(|returned| returned.output == Output::Version);
+    rejected.expect("a refused put").output = Output::Done;
 }
 
 /// Uses the answer of an early get for the next get after the middle.
@@ -268,26 +287,26 @@ struct AppendWorkload {
     keys: Vec<Arc<str>>,
     store: BTreeMap<Arc<str>, String>,
     /// For each client, the position of its open operation in the history.
-    open: Vec<usize>,
+    open_position: Vec<usize>,
     history: Vec<Operation<append_kv::Input, append_kv::Output>>,
 }
 
 impl Workload for AppendWorkload {
-    fn call(&mut self, number: usize, now: u64, rng: &mut Xoshiro256PlusPlus) -> f64 {
-        self.open[number] = self.history.len();
+    fn call(&mut self, client_id: usize, now: u64, rng: &mut Xoshiro256PlusPlus) -> f64 {
+        self.open_position[client_id] = self.history.len();
         let key = self.keys[rng.random_range(0..self.keys.len())].clone();
-        let value = || format!("{number}.{};", self.history.len()).into();
+        let value = || format!("{client_id}.{};", self.history.len()).into();
         let input = match rng.random_range(0..100) {
             0..50 => append_kv::Input::Get { key },
             50..95 => append_kv::Input::Append { key, value: value() },
             _ => append_kv::Input::Put { key, value: value() },
         };
-        self.history.push(Operation::pending(number as i64, now, input));
+        self.history.push(Operation::pending(client_id as i64, now, input));
         1.0
     }
 
-    fn take_effect(&mut self, number: usize, now: u64) {
-        let operation = &mut self.history[self.open[number]];
+    fn take_effect(&mut self, client_id: usize, now: u64) {
+        let operation = &mut self.history[self.open_position[client_id]];
         let output = match &operation.input {
             append_kv::Input::Get { key } => {
                 append_kv::Output::Value(self.store.get(key).map_or("", String::as_str).into())
@@ -304,8 +323,12 @@ impl Workload for AppendWorkload {
         operation.returned = Some(Returned { time: now, output });
     }
 
-    fn finish(&mut self, number: usize, now: u64) {
-        self.history[self.open[number]].returned.as_mut().expect("it took effect").time = now;
+    fn finish(&mut self, client_id: usize, now: u64) {
+        self.history[self.open_position[client_id]]
+            .returned
+            .as_mut()
+            .expect("it took effect")
+            .time = now;
     }
 }
 
@@ -314,7 +337,7 @@ pub(crate) fn append(family: &Family) -> Vec<Operation<append_kv::Input, append_
     let mut workload = AppendWorkload {
         keys: key_names(family),
         store: BTreeMap::new(),
-        open: vec![0; family.clients],
+        open_position: vec![0; family.clients],
         history: Vec::with_capacity(family.operations),
     };
     play(family, &mut workload);

@@ -1,4 +1,5 @@
-//! The families of histories that porcupine must check fast. Each row is a benchmark.
+//! Benchmarks of porcupine, the linearizability checker, on the kinds of history that it must check
+//! fast. A [`Family`] holds the parameters from which such a history is generated.
 //!
 //! ```text
 //! cargo bench -p benches --bench porcupine                      all but the Jepsen logs
@@ -38,6 +39,7 @@ fn bench<M: Model>(
     criterion.bench_function(name, |bencher| bencher.iter(|| black_box(check())));
 }
 
+/// The variants of each history, with the suffixes of their benchmarks' names.
 const VIOLATIONS: [(&str, Option<Violation>); 4] = [
     ("sound", None),
     ("stale", Some(Violation::Stale)),
@@ -59,14 +61,19 @@ fn one_key(criterion: &mut Criterion) {
     let family = Family { clients: 20, keys: 1, operations: 500, ..Family::default() };
     versioned_rows(criterion, "20 clients 500 operations", family);
 
-    for maybe in [0.0, 0.05, 0.3] {
-        let row = format!("20 clients 10000 operations {:.0}% maybe", maybe * 100.0);
-        versioned_rows(criterion, &row, Family { operations: 10_000, maybe, ..family });
+    // A put that answers `ErrMaybe` may or may not have taken effect, which widens the search.
+    for maybe_share in [0.0, 0.05, 0.3] {
+        let row = format!("20 clients 10000 operations {:.0}% maybe", maybe_share * 100.0);
+        versioned_rows(criterion, &row, Family { operations: 10_000, maybe_share, ..family });
     }
 
-    for maybe in [0.0, 0.3] {
-        let row = format!("50 clients 2000 operations {:.0}% maybe", maybe * 100.0);
-        versioned_rows(criterion, &row, Family { clients: 50, operations: 2_000, maybe, ..family });
+    for maybe_share in [0.0, 0.3] {
+        let row = format!("50 clients 2000 operations {:.0}% maybe", maybe_share * 100.0);
+        versioned_rows(
+            criterion,
+            &row,
+            Family { clients: 50, operations: 2_000, maybe_share, ..family },
+        );
     }
 }
 
@@ -77,9 +84,15 @@ fn many_keys(criterion: &mut Criterion) {
     bench(criterion, "15 clients 100 keys 10000 operations", &VersionedKv, &history, Verdict::Ok);
 }
 
+/// Shows how the check scales to a very long history of one key.
 fn million(criterion: &mut Criterion) {
-    let family =
-        Family { clients: 20, keys: 1, operations: 1_000_000, maybe: 0.05, ..Family::default() };
+    let family = Family {
+        clients: 20,
+        keys: 1,
+        operations: 1_000_000,
+        maybe_share: 0.05,
+        ..Family::default()
+    };
     versioned_rows(criterion, "million operations", family);
 }
 
@@ -95,6 +108,7 @@ fn not_partitioned(criterion: &mut Criterion) {
 
 /// Checks every second one of Jepsen's recorded histories of etcd, if the user has them.
 fn jepsen_logs(criterion: &mut Criterion) {
+    const LAST_LOG_NUMBER: u32 = 102;
     let Some(folder) = std::env::var_os("PORCUPINE_DATA") else {
         eprintln!("jepsen: skipped, PORCUPINE_DATA does not name a folder with etcd_000.log");
         return;
@@ -102,15 +116,13 @@ fn jepsen_logs(criterion: &mut Criterion) {
 
     let model = Register::starting_at(Value::Nil);
     let rules = Rules { failed_cas_differs: true, ..Rules::default() };
-    let histories: Vec<_> = (0..=102)
-        .step_by(2)
-        .map(|number| {
-            let path = Path::new(&folder).join(format!("etcd_{number:03}.log"));
-            let text = std::fs::read(path).expect("a log");
-            let records = Records::read(&*text, Format::Log).expect("a readable log");
-            history(&model, &records, &rules).expect("a register's history").operations
-        })
-        .collect();
+    let mut histories = Vec::new();
+    for number in (0..=LAST_LOG_NUMBER).step_by(2) {
+        let path = Path::new(&folder).join(format!("etcd_{number:03}.log"));
+        let text = std::fs::read(path).expect("a log");
+        let records = Records::read(&*text, Format::Log).expect("a readable log");
+        histories.push(history(&model, &records, &rules).expect("a register's history").operations);
+    }
 
     criterion.bench_function("jepsen, 52 histories", |bencher| {
         bencher.iter(|| {
