@@ -188,7 +188,7 @@ fn a_handout_has_the_book_with_its_predictions_folded() {
     }
 }
 
-/// The book asks its reader to predict how a wrong design fails. The answer, which begins with
+/// The book asks its reader to predict how a wrong design fails. The answer, which has the line
 /// "The harm", must be hidden in a `<details>` element.
 fn assert_answer_is_folded(prediction: &str, place: &str) {
     let (before, _) = prediction.split_once("The harm").unwrap();
