@@ -153,12 +153,14 @@ fn results_of_earlier_releases_are_kept() {
     fs::create_dir_all(ada.join("output")).unwrap();
     fs::write(ada.join("report.json"), old_report).unwrap();
     fs::write(ada.join("output/x.txt"), "printed").unwrap();
-    assert_eq!(folder.open().counted["ada"].report.points, 10.0);
+    let mut results = folder.open();
+    assert_eq!(results.counted["ada"].report.points, 10.0);
 
-    folder.grade("ada", Status::Unbuilt, 0.0);
+    let unbuilt = Report { name: "ada".to_owned(), status: Status::Unbuilt, ..Report::default() };
+    unbuilt.write(&results.begin_grading("ada").unwrap()).unwrap();
+    results.end_grading("ada").unwrap();
 
-    // The old result has become the first of two gradings, and still counts.
-    let results = folder.open();
+    // The same command now sees the old result as the first of two gradings, which still counts.
     let Counted { report, number, newest_number, .. } = &results.counted["ada"];
     assert_eq!((report.points, *number, *newest_number), (10.0, 1, 2));
     assert_eq!(folder.read("ada/runs/1/report.json"), old_report);
