@@ -10,7 +10,7 @@ use lab::rules::{Finding, Rule};
 use serde::{Deserialize, Serialize};
 
 use super::grade_file::{GradeFile, Item, Scoring};
-use super::session::RunResult;
+use super::session::Graded;
 
 /// A test with its runs and its points.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -26,12 +26,12 @@ pub struct Scored {
     /// The fraction of its points that its runs earn, before safety violations are deducted.
     pub share: f64,
     pub passed: usize,
-    pub runs: Vec<RunResult>,
+    pub runs: Vec<Graded>,
 }
 
 impl Item {
     /// The fraction of its points that a test gets. An inconclusive run counts as failed.
-    pub fn earned_fraction(&self, runs: &[RunResult], kept_if_unrepeatable: f64) -> f64 {
+    pub fn earned_fraction(&self, runs: &[Graded], kept_if_unrepeatable: f64) -> f64 {
         if runs.is_empty() {
             return 0.0;
         }
@@ -139,13 +139,13 @@ mod tests {
     use super::*;
 
     /// A run for each verdict. `unsafe` stands for a failure that violates safety.
-    fn runs(verdicts: &[&str]) -> Vec<RunResult> {
+    fn runs(verdicts: &[&str]) -> Vec<Graded> {
         let spec = RunSpec { seed: 1, public: true, twice: false };
-        let run = |verdict: &&str| RunResult {
+        let run = |verdict: &&str| Graded {
             spec,
             verdict: (*verdict).to_owned(),
             broke_safety: *verdict == "unsafe",
-            ..RunResult::default()
+            ..Graded::default()
         };
         verdicts.iter().map(run).collect()
     }

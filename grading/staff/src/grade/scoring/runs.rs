@@ -17,7 +17,7 @@ use labrt::channel::{self, Receiver, Sender};
 
 use super::points::Scored;
 use super::sandbox::{Limits, Sandbox};
-use super::session::{self, RunResult, RunSpec, SessionOutput};
+use super::session::{self, Graded, RunSpec, SessionOutput};
 use super::stage::Stage;
 use crate::grade::Grader;
 use crate::grade::output::report::{Report, Status};
@@ -33,12 +33,12 @@ struct TestProgress<'a> {
     test: &'a Test,
     planned: Vec<RunSpec>,
     /// The results that have arrived, by their index in `planned`.
-    received: BTreeMap<usize, RunResult>,
+    received: BTreeMap<usize, Graded>,
 }
 
 impl TestProgress<'_> {
     /// Records consecutive runs. Once the test is complete, returns all its runs in order.
-    fn add(&mut self, first_run: usize, runs: Vec<RunResult>) -> Option<Vec<RunResult>> {
+    fn add(&mut self, first_run: usize, runs: Vec<Graded>) -> Option<Vec<Graded>> {
         self.received.extend((first_run..).zip(runs));
         if self.received.len() < self.planned.len() {
             return None;
@@ -143,7 +143,7 @@ impl Grader {
     }
 
     /// Scores a test, which shares the points of its item with the item's other `graded` tests.
-    fn score(&self, test: &Test, runs: Vec<RunResult>, graded: &[Test]) -> Scored {
+    fn score(&self, test: &Test, runs: Vec<Graded>, graded: &[Test]) -> Scored {
         let number = self.grade_file.item_of(test).expect("tests without points are not run");
         let item = &self.grade_file.items[number];
         let siblings = graded.iter().filter(|other| self.grade_file.item_of(other) == Some(number));

@@ -270,13 +270,13 @@ impl Report {
 mod tests {
     use super::formats::{gradescope, junit, page};
     use super::*;
-    use crate::grade::scoring::session::{RunResult, RunSpec};
+    use crate::grade::scoring::session::{Graded, RunSpec};
 
     const SECRET: u64 = 9_573_572_580_411_467_792;
 
     /// A report with one test, which has failed under a secret and a public seed.
     fn report() -> Report {
-        let run = |seed: u64, public| RunResult {
+        let run = |seed: u64, public| Graded {
             spec: RunSpec { seed, public, twice: false },
             verdict: "fail".to_owned(),
             cause: "deadlock".to_owned(),

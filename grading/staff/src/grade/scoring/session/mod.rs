@@ -42,7 +42,7 @@ pub struct RunSpec {
 
 /// The result of a run. The fields are keys of `report.json`, so they keep their names.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct RunResult {
+pub struct Graded {
     #[serde(flatten)]
     pub spec: RunSpec,
     /// `pass`, `fail` or `inconclusive`.
@@ -62,15 +62,15 @@ pub struct RunResult {
     pub cpu_s: f64,
 }
 
-impl RunResult {
+impl Graded {
     /// The result of a run for which the process has sent no valid record.
-    fn failed(spec: RunSpec, failure: Failure) -> RunResult {
+    fn failed(spec: RunSpec, failure: Failure) -> Graded {
         let Failure { cause, what } = failure;
-        RunResult { spec, verdict: "fail".to_owned(), cause, what, ..RunResult::default() }
+        Graded { spec, verdict: "fail".to_owned(), cause, what, ..Graded::default() }
     }
 
     /// The result that the process has reported. A failure is identified by its kind and location.
-    fn new(spec: RunSpec, record: RunRecord) -> RunResult {
+    fn new(spec: RunSpec, record: RunRecord) -> Graded {
         let kind = record.kind.unwrap_or_else(|| "check".to_owned());
         let what = record.what.unwrap_or_default();
         let cause = match (record.verdict.as_str(), record.at) {
@@ -78,7 +78,7 @@ impl RunResult {
             (_, Some(at)) => format!("{kind}: {at}"),
             (_, None) => kind,
         };
-        RunResult {
+        Graded {
             spec,
             broke_safety: record.broke_safety,
             verdict: record.verdict,
@@ -90,9 +90,9 @@ impl RunResult {
         }
     }
 
-    fn not_run(spec: RunSpec) -> RunResult {
+    fn not_run(spec: RunSpec) -> Graded {
         let message = format!("{MAX_KILLED_RUNS} other runs of this test had to be killed");
-        RunResult::failed(spec, Failure::new("not run", message))
+        Graded::failed(spec, Failure::new("not run", message))
     }
 
     pub fn is_pass(&self) -> bool {
@@ -115,7 +115,7 @@ impl RunResult {
 /// The results of consecutive runs of a test.
 #[derive(Default)]
 pub struct SessionOutput {
-    pub runs: Vec<RunResult>,
+    pub runs: Vec<Graded>,
     /// What the runs have printed, truncated.
     pub printed: Vec<u8>,
 }
@@ -133,13 +133,13 @@ pub fn run(
     while output.runs.len() < specs.len() {
         let remaining = &specs[output.runs.len()..];
         if killed.load(Ordering::SeqCst) >= MAX_KILLED_RUNS {
-            output.runs.extend(remaining.iter().copied().map(RunResult::not_run));
+            output.runs.extend(remaining.iter().copied().map(Graded::not_run));
             break;
         }
 
         let process = Process::start(test, sandbox, limits)?;
         let SessionOutput { runs, printed } = run_in_process(process, test, remaining);
-        if runs.last().is_some_and(RunResult::was_killed) {
+        if runs.last().is_some_and(Graded::was_killed) {
             killed.fetch_add(1, Ordering::SeqCst);
         }
         output.runs.extend(runs);
@@ -160,7 +160,7 @@ fn run_in_process(mut process: Process, test: &Test, specs: &[RunSpec]) -> Sessi
             Ok(result) => result,
             Err(interruption) => {
                 let Exit { failure, printed } = process.finish(Err(interruption));
-                runs.extend(failure.map(|failure| RunResult::failed(spec, failure)));
+                runs.extend(failure.map(|failure| Graded::failed(spec, failure)));
                 return SessionOutput { runs, printed };
             }
         };
@@ -181,7 +181,7 @@ fn run_in_process(mut process: Process, test: &Test, specs: &[RunSpec]) -> Sessi
         && let Some(last) = runs.last_mut()
         && last.is_pass()
     {
-        *last = RunResult::failed(last.spec, failure);
+        *last = Graded::failed(last.spec, failure);
     }
     SessionOutput { runs, printed }
 }

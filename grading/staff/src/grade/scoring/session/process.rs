@@ -27,7 +27,7 @@ use runner::protocol::{Line, Order, RunRecord};
 
 use super::child::{explain_exit, kill_group};
 use super::output::Output;
-use super::{NO_ANSWER, OUT_OF_CPU, RunResult, RunSpec};
+use super::{Graded, NO_ANSWER, OUT_OF_CPU, RunSpec};
 use crate::grade::scoring::sandbox::{Limits, Sandbox};
 
 /// CPU seconds after which a process is replaced, because its CPU limit covers all its runs
@@ -42,7 +42,7 @@ const MAX_LINE_BYTES: usize = 1 << 20;
 /// The cause of a failure in which the process has not followed the protocol.
 const FORGED: &str = "forged record";
 
-/// Why a run has no valid record. The fields are those of [`RunResult`].
+/// Why a run has no valid record. The fields are those of [`Graded`].
 pub struct Failure {
     pub cause: String,
     pub what: String,
@@ -119,14 +119,14 @@ impl Process {
     }
 
     /// Orders a run and waits for its record.
-    pub fn execute(&mut self, test: &Test, spec: RunSpec) -> Result<RunResult, Interruption> {
+    pub fn execute(&mut self, test: &Test, spec: RunSpec) -> Result<Graded, Interruption> {
         self.output.begin_run();
         self.send_order(spec)?;
         let record = self.read_record(spec.seed)?;
         self.check_record(&record, test, spec)?;
 
         self.reached_marks.extend(record.marks.keys().cloned());
-        Ok(RunResult::new(spec, record))
+        Ok(Graded::new(spec, record))
     }
 
     /// Asks for a run, under a new nonce.
