@@ -77,7 +77,11 @@ impl CauseNamed {
 /// What the tests have made of a bug or a harmless variant: the column `result`.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Verdict {
-    Caught { seed: u64 },
+    /// `seed` is `None` if it is unreadable in score.tsv. The bug still counts as caught, so that a
+    /// typo there cannot hide a regression.
+    Caught {
+        seed: Option<u64>,
+    },
     Missed,
     HarmlessPasses,
     HarmlessBlamed,
@@ -85,7 +89,8 @@ enum Verdict {
 
 impl Verdict {
     fn parse(cell: &str) -> Verdict {
-        if let Some(Ok(seed)) = cell.strip_prefix("seed ").map(str::parse) {
+        if cell.starts_with("seed") {
+            let seed = cell.strip_prefix("seed ").and_then(|number| number.parse().ok());
             return Verdict::Caught { seed };
         }
         match cell {
@@ -99,7 +104,8 @@ impl Verdict {
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Verdict::Caught { seed } => f.pad(&format!("seed {seed}")),
+            Verdict::Caught { seed: Some(seed) } => f.pad(&format!("seed {seed}")),
+            Verdict::Caught { seed: None } => f.pad("seed ?"),
             Verdict::Missed => f.pad("missed"),
             Verdict::HarmlessPasses => f.pad("passes"),
             Verdict::HarmlessBlamed => f.pad("blamed"),
@@ -130,7 +136,7 @@ impl Row {
             (None, Kind::Harmless) => Verdict::HarmlessPasses,
             (Some(_), Kind::Harmless) => Verdict::HarmlessBlamed,
             (None, _) => Verdict::Missed,
-            (Some(caught), _) => Verdict::Caught { seed: caught.seed },
+            (Some(caught), _) => Verdict::Caught { seed: Some(caught.seed) },
         }
     }
 
@@ -177,7 +183,7 @@ impl Record<'_> {
 pub fn caught_by<'a>(records: &'a str, id: &str) -> Option<(&'a str, u64)> {
     let record = records.lines().map(Record::parse).find(|record| record.id == id)?;
     let Verdict::Caught { seed } = record.verdict else { return None };
-    Some((record.test, seed))
+    Some((record.test, seed?))
 }
 
 /// The new content of the file: a line for each bug in `all`. Bugs without a new result keep their
@@ -219,7 +225,7 @@ impl Count {
             Verdict::Caught { seed } => {
                 self.bugs += 1;
                 self.caught += 1;
-                self.at_once += usize::from(seed == 1);
+                self.at_once += usize::from(seed == Some(1));
                 match named {
                     CauseNamed::InFirstLine => self.named += 1,
                     CauseNamed::InHint => self.hinted += 1,
@@ -277,11 +283,15 @@ pub fn with_summary(page: &str, records: &str) -> Result<String> {
 
 /// Harmless variants that were rejected, and missed bugs that the file lists as caught.
 pub fn regressions(rows: &[Row], before: &str) -> Vec<String> {
+    let was_caught = |id: &str| {
+        let mut records = before.lines().map(Record::parse);
+        records.any(|record| record.id == id && matches!(record.verdict, Verdict::Caught { .. }))
+    };
     let problem = |row: &Row| match (row.bug.kind, &row.caught) {
         (Kind::Harmless, Some(_)) => {
             Some(format!("{} is harmless, but the tests reject it", row.bug.id))
         }
-        (Kind::Bug, None) if caught_by(before, &row.bug.id).is_some() => {
+        (Kind::Bug, None) if was_caught(&row.bug.id) => {
             Some(format!("{} was caught before, and is missed now", row.bug.id))
         }
         _ => None,
@@ -325,6 +335,14 @@ mod tests {
     #[test]
     fn a_cause_that_only_a_hint_names_is_recorded_as_such() {
         assert!(caught("new", 1, "a fact").tsv_line().ends_with("\tseed 1\tt\thint\ty"));
+    }
+
+    #[test]
+    fn a_malformed_seed_or_a_repeated_line_hides_no_regression() {
+        for before in ["\tone\tseed x\tt\n", "\tone\tmissed\n\tone\tseed 1\tt\n"] {
+            let found = regressions(&[missed("one")], before);
+            assert_eq!(found, ["one was caught before, and is missed now"], "{before}");
+        }
     }
 
     /// A run on some of the bugs keeps the results of the others, and drops bugs that are gone.
