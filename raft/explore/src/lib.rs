@@ -142,7 +142,8 @@ pub fn explore_changes(
     limits: &Limits,
     report: &mut dyn FnMut(Progress),
 ) -> Result<Outcome<CoreMessage>, Error> {
-    explore_group(CoreServer::changing(servers, learners.min(servers - 1)), limits, report)
+    let max_learners = servers.checked_sub(1).ok_or(Error::Size(0))?;
+    explore_group(CoreServer::changing(servers, learners.min(max_learners)), limits, report)
 }
 
 /// [`explore_core`] for three servers whose logs conflict at the start
