@@ -87,7 +87,8 @@ fn point_at_origin(dependency: &str, origin: &Origin) -> String {
         return dependency.to_owned();
     }
 
-    let table = dependency.trim_start_matches("{ ").trim_end_matches(" }");
+    // The braces may lack their spaces, and a comment may follow them.
+    let table = dependency.split(['{', '}']).nth(1).unwrap_or(dependency).trim();
     let fields: Vec<String> = table
         .split(", ")
         .filter(|field| !field.starts_with("version = "))

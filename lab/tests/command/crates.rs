@@ -45,12 +45,10 @@ fn a_crate_is_swept_and_its_failures_are_repeated() {
     assert_eq!(options[..2], ["--lab", "lab"], "{options:?}");
     let replay = from_make(&["replay"]).args(options).current_dir("..").output().unwrap();
     assert_result(&replay, FAIL, "fail; both runs are equal");
-}
 
-#[test]
-fn log_and_determinism_accept_a_crate() {
-    let seed = bad_seeds()[0].to_string();
-    let log = on_this_crate("log", &["--seed", &seed, "--width", "80"]);
+    // The other commands accept the crate too. `log` reads the trace that the replay has written,
+    // so the two must not run at the same time.
+    let log = on_this_crate("log", &["--seed", &bad[0].to_string(), "--width", "80"]);
     let columns = text(&log);
     assert!(log.status.success(), "{columns}");
     assert_eq!(columns.lines().next(), Some("   seconds"), "{columns}");
