@@ -11,6 +11,7 @@ use super::schedule::{Fault, FaultKind, Messages, Schedule, Target};
 /// One way in which a cluster is degraded from the beginning to the end of a run. A majority stays
 /// healthy and connected under each, so the cluster must serve.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(serde::Deserialize))] // lets a test enumerate the variants
 #[non_exhaustive]
 pub enum Lasting {
     /// A server never starts.

@@ -15,7 +15,8 @@ use super::schedule::{Fault, FaultKind, Messages, Target};
 
 /// Related faults that a mix includes or leaves out together. A variant without a comment stands
 /// for the [`FaultKind`] of the same name.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Debug)]
+#[cfg_attr(test, derive(serde::Deserialize))] // lets a test enumerate the variants
 pub(super) enum Family {
     Crash,
     CrashAtSwitch,
@@ -44,7 +45,7 @@ pub(super) enum Family {
 }
 
 /// The families from which a mix is drawn, in the order of the draws.
-const FAMILIES: &[Family] = &[
+pub(super) const FAMILIES: &[Family] = &[
     Family::Crash,
     Family::CrashAtSwitch,
     Family::CrashInWrite,
