@@ -12,7 +12,7 @@ use events::{Parts, Sink};
 
 thread_local! {
     /// The kinds of events that `SINK` wants to receive. They are checked before every event, so
-/// they are cached in a thread-local without a destructor, which is faster to read.
+    /// they are cached in a thread-local without a destructor, which is faster to read.
     pub(crate) static WANTED_PARTS: Cell<Parts> = const { Cell::new(Parts::NONE) };
     static SINK: RefCell<Option<Arc<dyn Sink>>> = const { RefCell::new(None) };
 }

@@ -15,7 +15,7 @@
 //! which runs on one.
 //!
 //! Tasks are not killed here. A task that must die is resumed like any other and unwinds itself
-//! (`executor.rs`). A stack that cannot be unwound is abandoned with [`Coroutine::leak`].
+//! (`executor/unwinding.rs`). A stack that cannot be unwound is abandoned with [`Coroutine::leak`].
 //!
 //! The second half of the file reports stack overflows. The guard page below each stack turns an
 //! overflow into SIGSEGV, which would otherwise end the process without a message.

@@ -164,6 +164,7 @@ impl Delays {
     }
 
     /// Draws the number of points until the next pause, from a range whose mean is `pause_one_in`.
+    /// The generator's range limits that mean to 2^31.
     fn restart_countdown(&mut self) {
         if self.pause_one_in > 0 {
             let max_points = (2 * self.pause_one_in - 1).min(Random::MAX_COUNT);
