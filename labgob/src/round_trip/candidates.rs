@@ -1,7 +1,7 @@
 //! Searches for a made-up value that a type accepts, after it has rejected one.
 //!
 //! The [`Generator`] makes up a value by choosing a numbered option at each position in the type (a
-//! [`Site`]). The first choices (the *prefix*) are dictated, and the rest follow a table of
+//! [`Site`]). The first choices are dictated, and the rest follow a table of
 //! [`Defaults`]. Option 0 is zero or empty, which a `NonZeroU32` or a `Uuid` rejects. So each
 //! rejection yields new *candidates*: tables with other options in or around the rejected part.
 
@@ -12,12 +12,19 @@ use super::generator::{Choice, Defaults, Effect, Generator, Site};
 /// The maximum number of attempts to make up one value.
 const ATTEMPTS_MAX: usize = 2_000;
 
+/// A type's refusal of one part of a made-up value.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rejection {
+    pub(super) site: Site,
+    /// The type's error message, which is empty after a panic. It is compared, but never shown.
+    pub(super) reason: String,
+}
+
 /// The state of a depth-first search for the defaults of one value.
 pub(super) struct Candidates {
     /// The untried candidates, with the most promising one last.
     stack: Vec<Defaults>,
-    /// The parts that the type has rejected so far, each with its reason.
-    rejections: BTreeSet<(Site, String)>,
+    rejections: BTreeSet<Rejection>,
     attempts_left: usize,
 }
 
@@ -41,11 +48,11 @@ impl Candidates {
         &mut self,
         generator: &Generator<'_>,
         defaults: &Defaults,
-        reason: String,
+        rejection: Rejection,
     ) {
         // If the type has already rejected the same part for the same reason, the last change of
         // defaults did not help, so we derive no further candidates from it.
-        let is_new_rejection = self.rejections.insert((generator.current_frame().site(), reason));
+        let is_new_rejection = self.rejections.insert(rejection);
         if is_new_rejection {
             self.stack.extend(propose_defaults(generator, defaults).into_iter().rev());
         }
@@ -55,8 +62,8 @@ impl Candidates {
 /// Proposes other default options after the type has rejected a part of the value in `generator`.
 /// The most promising proposals come first.
 fn propose_defaults(generator: &Generator<'_>, defaults: &Defaults) -> Vec<Defaults> {
-    // The prefix leads to the part under test, so only the choices after it may change.
-    let first_free = generator.prefix.len();
+    // The dictated choices lead to the part under test, so only later ones may change.
+    let first_free = generator.dictated.len();
     let first_rejected = generator.current_frame().first_choice.max(first_free);
     let (scalars, shapes): (Vec<&Choice>, Vec<&Choice>) = generator
         .choices

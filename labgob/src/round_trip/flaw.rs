@@ -31,7 +31,7 @@ impl Flaw {
     /// Creates a flaw that storing the value as JSON would also fix. The advice differs for the
     /// checked type itself, which has no field to annotate.
     fn with_json_advice(location: Location, problem: &str) -> Flaw {
-        let how = if location == Location::default() {
+        let how = if location == Location::WHOLE_TYPE {
             "wrapping it in `labgob_json::Json` or in a struct with one field marked"
         } else {
             "marking the field that holds it"
@@ -102,7 +102,7 @@ impl Flaw {
                 return Some(Flaw::self_describing(location_of_part(definition, index)));
             }
         }
-        Some(Flaw::self_describing(Location::default()))
+        Some(Flaw::self_describing(Location::WHOLE_TYPE))
     }
 
     /// Explains why a value did not survive the round trip, given what its `Deserialize` has `read`
@@ -127,7 +127,7 @@ impl Flaw {
         // The common items agree, so blame the first one that only the longer transcript has.
         let surplus = read.items.get(written.items.len()).or(written.items.get(read.items.len()));
         Flaw::with_json_advice(
-            surplus.map_or_else(Location::default, |item| item.location),
+            surplus.map_or(Location::WHOLE_TYPE, |item| item.location),
             "is not read in the way it is written; make its `Serialize` and `Deserialize` agree",
         )
     }

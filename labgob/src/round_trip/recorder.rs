@@ -17,7 +17,7 @@ pub(super) fn record<T: Serialize>(value: &T) -> Transcript {
     let mut transcript = Transcript::default();
     // The caller learns of any error from the real encoder.
     let _ =
-        value.serialize(Recorder { transcript: &mut transcript, location: Location::default() });
+        value.serialize(Recorder { transcript: &mut transcript, location: Location::WHOLE_TYPE });
     transcript
 }
 
@@ -53,7 +53,8 @@ impl<'t> Recorder<'t> {
 
     /// Begins a value that has fields or elements.
     fn begin_compound(self) -> Result<Compound<'t>> {
-        let fields = StructRecord { owner: self.location, names: Vec::new(), values: Vec::new() };
+        let fields =
+            StructRecord { owner: self.location, names: Vec::new(), value_hashes: Vec::new() };
         Ok(Compound { transcript: self.transcript, fields })
     }
 
@@ -207,7 +208,7 @@ impl Compound<'_> {
         self.record_part(self.fields.owner.field(name), value)?;
 
         self.fields.names.push(name);
-        self.fields.values.push(self.transcript.hash_since(first_item));
+        self.fields.value_hashes.push(self.transcript.hash_since(first_item));
         Ok(())
     }
 }

@@ -13,7 +13,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::candidates::Candidates;
+use super::candidates::{Candidates, Rejection};
 use super::generator::{Choice, Defaults, Effect, Generator, Site};
 use super::recoding::{Sample, SampleResult};
 use super::transcript::{Location, Transcript};
@@ -36,7 +36,7 @@ pub(super) type TrySample = fn(&mut Generator<'_>) -> crate::error::Result<Sampl
 pub(super) fn test_all(try_sample: TrySample) -> Result<Coverage, Flaw> {
     let mut search = Search {
         try_sample,
-        targets: VecDeque::from([Target { prefix: Vec::new(), effect: Effect::Shape }]),
+        targets: VecDeque::from([Target { dictated: Vec::new(), effect: Effect::Shape }]),
         seen: BTreeSet::new(),
         defaults: Defaults::new(),
         choices_made: 0,
@@ -50,7 +50,7 @@ pub(super) fn test_all(try_sample: TrySample) -> Result<Coverage, Flaw> {
 struct Target {
     /// The options to take at the first choices, which lead to the part of the type that this value
     /// is meant to test. All later choices take their defaults.
-    prefix: Vec<usize>,
+    dictated: Vec<usize>,
     /// The effect of the last of those choices, in which this value differs from an earlier one.
     effect: Effect,
 }
@@ -59,8 +59,8 @@ impl Target {
     /// Whether the type's rejection of the value in `generator` leaves none of its parts untested.
     /// That is so if only a number or a string was new, or if the variant to be tested does not
     /// exist, because serde counts aliases as variants.
-    fn may_be_rejected(&self, generator: &Generator<'_>) -> bool {
-        let targets_alias = generator.chose_alias && generator.choices.len() == self.prefix.len();
+    fn is_rejection_harmless(&self, generator: &Generator<'_>) -> bool {
+        let targets_alias = generator.chose_alias && generator.choices.len() == self.dictated.len();
         self.effect == Effect::Scalar || targets_alias
     }
 }
@@ -93,7 +93,7 @@ impl Search {
 
         // No sample has revealed why the encoder rejects the type, so blame it as a whole.
         if self.is_unsupported && coverage == Coverage::Complete {
-            return Err(Flaw::self_describing(Location::default()));
+            return Err(Flaw::self_describing(Location::WHOLE_TYPE));
         }
         match self.unread.find_flaw() {
             Some(flaw) => Err(flaw),
@@ -108,58 +108,46 @@ impl Search {
         let mut candidates = Candidates::starting_with(self.defaults.clone());
         while self.choices_made < CHOICES_MAX {
             let Some(defaults) = candidates.take_next() else { break };
-            if let Some(coverage) = self.try_defaults(target, defaults, &mut candidates)? {
-                return Ok(coverage);
+            let mut generator = Generator::new(&target.dictated, &defaults);
+            let rejection = match self.make_sample(&mut generator) {
+                Ok(sample) => {
+                    let coverage = self.record_sample(sample, &generator.transcript)?;
+                    self.add_targets(&generator.choices);
+                    self.defaults = defaults;
+                    return Ok(coverage);
+                }
+                Err(rejection) => rejection,
+            };
+
+            if let Some(flaw) = generator.transcript.flaw {
+                return Err(flaw);
             }
+            if target.is_rejection_harmless(&generator) {
+                return Ok(Coverage::Complete);
+            }
+            candidates.add_after_rejection(&generator, &defaults, rejection);
         }
         Ok(Coverage::Partial)
     }
 
-    /// Makes one attempt at `target`. Returns `None` if other `candidates` should be tried.
-    fn try_defaults(
-        &mut self,
-        target: &Target,
-        defaults: Defaults,
-        candidates: &mut Candidates,
-    ) -> Result<Option<Coverage>, Flaw> {
-        let mut generator = Generator::new(&target.prefix, &defaults);
-        match self.make_sample(&mut generator) {
-            Ok(sample) => {
-                let coverage = self.evaluate(sample, &generator.transcript)?;
-                self.add_targets(&generator.choices);
-                self.defaults = defaults;
-                Ok(Some(coverage))
-            }
-            Err(reason) => {
-                if let Some(flaw) = generator.transcript.flaw {
-                    return Err(flaw);
-                }
-                if target.may_be_rejected(&generator) {
-                    return Ok(Some(Coverage::Complete));
-                }
-                candidates.add_after_rejection(&generator, &defaults, reason);
-                Ok(None)
-            }
-        }
-    }
-
-    /// Makes up one value and sends it on a round trip. Fails with the type's reason for rejecting
-    /// the value, which is empty after a panic. Reasons are only compared, and never shown.
-    fn make_sample(&mut self, generator: &mut Generator<'_>) -> Result<Sample, String> {
+    /// Makes up one value and sends it on a round trip.
+    fn make_sample(&mut self, generator: &mut Generator<'_>) -> Result<Sample, Rejection> {
         // A type may panic at a value that its own program would never build.
         let outcome = catch_unwind(AssertUnwindSafe(|| (self.try_sample)(generator)));
         // Even a value without any choice takes time, so it counts as one.
         self.choices_made += generator.choices.len() + 1;
 
-        match outcome {
-            Ok(sample) => sample.map_err(|failure| failure.to_string()),
-            Err(_panic) => Err(String::new()),
-        }
+        let reason = match outcome {
+            Ok(Ok(sample)) => return Ok(sample),
+            Ok(Err(failure)) => failure.to_string(),
+            Err(_panic) => String::new(),
+        };
+        Err(Rejection { site: generator.current_frame().site(), reason })
     }
 
     /// Looks for a flaw in one sample, whose `Deserialize` has `read` this input. Returns
     /// [`Coverage::Partial`] if it could not be tested because its `Serialize` failed.
-    fn evaluate(&mut self, sample: Sample, read: &Transcript) -> Result<Coverage, Flaw> {
+    fn record_sample(&mut self, sample: Sample, read: &Transcript) -> Result<Coverage, Flaw> {
         let Sample { result, written } = sample;
         if let Some(flaw) = written.flaw {
             return Err(flaw);
@@ -184,8 +172,8 @@ impl Search {
             // Going backwards leaves the options in ascending order at the front of the queue.
             for option in alternatives(choice).into_iter().rev() {
                 let earlier_options = choices[..index].iter().map(|earlier| earlier.option);
-                let prefix = earlier_options.chain([option]).collect();
-                let target = Target { prefix, effect: choice.effect };
+                let dictated = earlier_options.chain([option]).collect();
+                let target = Target { dictated, effect: choice.effect };
                 // Variants and collections come first, in case the check has to give up.
                 match choice.effect {
                     Effect::Shape => self.targets.push_front(target),

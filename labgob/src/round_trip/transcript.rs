@@ -79,7 +79,7 @@ pub(super) struct StructRecord {
     /// The names of the fields. When they come from `Deserialize`, they include aliases.
     pub(super) names: Vec<Name>,
     /// A hash of each field's items, or `None` for a field that takes no bytes.
-    pub(super) values: Vec<Option<u64>>,
+    pub(super) value_hashes: Vec<Option<u64>>,
 }
 
 impl StructRecord {
@@ -94,13 +94,12 @@ impl StructRecord {
     }
 
     fn count_non_empty_fields(&self) -> usize {
-        self.values.iter().flatten().count()
+        self.value_hashes.iter().flatten().count()
     }
 }
 
-/// A struct, a variant, or one of their fields, such as `Request::Put.key`. The default is the
-/// checked type itself, and is displayed as an empty string.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+/// A struct, a variant, or one of their fields, such as `Request::Put.key`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Location {
     type_name: Name,
     variant: Option<Name>,
@@ -108,6 +107,9 @@ pub(super) struct Location {
 }
 
 impl Location {
+    /// The checked type itself. It is displayed as an empty string.
+    pub(super) const WHOLE_TYPE: Location = Location { type_name: "", variant: None, field: None };
+
     pub(super) fn new(type_name: Name, variant: Option<Name>) -> Location {
         Location { type_name, variant, field: None }
     }

@@ -53,10 +53,10 @@ impl UnreadFields {
                 continue;
             }
             let suspect = self.suspects.entry(written.owner.field(name)).or_default();
-            if let Some(&Some(input)) = read.values.get(index) {
+            if let Some(&Some(input)) = read.value_hashes.get(index) {
                 suspect.inputs.insert(input);
             }
-            if let Some(output) = written.values[index] {
+            if let Some(output) = written.value_hashes[index] {
                 suspect.outputs.insert(output);
             }
             suspect.is_surplus |= is_surplus;
@@ -73,8 +73,8 @@ impl UnreadFields {
 /// Whether a struct has written more fields than it has read. An unknown field that takes no bytes,
 /// such as a `PhantomData`, does no harm and is not counted.
 fn writes_more_than_it_reads(read: &StructRecord, written: &StructRecord) -> bool {
-    let fields_written = zip(&written.names, &written.values)
+    let fields_written = zip(&written.names, &written.value_hashes)
         .filter(|(name, value)| value.is_some() || read.names.contains(name))
         .count();
-    fields_written > read.values.len()
+    fields_written > read.value_hashes.len()
 }

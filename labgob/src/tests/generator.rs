@@ -32,7 +32,7 @@ const LEAF_TYPES: [Type; 5] = [
 /// An incompatible change to one part.
 #[derive(Clone, Copy)]
 enum Edit {
-    MoveToEnd,
+    SwapWithLast,
     Remove,
     Rename,
     InsertBefore,
@@ -41,7 +41,7 @@ enum Edit {
 
 /// The edits to draw from. A change of type is twice as likely as each of the others.
 const EDITS: [Edit; 6] = [
-    Edit::MoveToEnd,
+    Edit::SwapWithLast,
     Edit::Remove,
     Edit::Rename,
     Edit::InsertBefore,
@@ -179,7 +179,7 @@ impl Generator {
         let index = self.below(types.len());
         let last = types.len() - 1;
         match EDITS[self.below(EDITS.len())] {
-            Edit::MoveToEnd if index != last => {
+            Edit::SwapWithLast if index != last => {
                 names.swap(index, last);
                 types.swap(index, last);
             }
@@ -193,7 +193,7 @@ impl Generator {
                 types.insert(index, Type::Unsigned);
             }
             // A part that cannot be moved or removed changes its type instead.
-            Edit::ChangeType | Edit::MoveToEnd | Edit::Remove => {
+            Edit::ChangeType | Edit::SwapWithLast | Edit::Remove => {
                 change_innermost(&mut types[index])
             }
         }

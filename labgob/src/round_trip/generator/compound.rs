@@ -15,33 +15,53 @@ use crate::names::{Name, Names};
 use crate::round_trip::transcript::StructRecord;
 
 impl<'p> Generator<'p> {
+    pub(super) fn visit_tuple<'de, V: Visitor<'de>>(
+        &mut self,
+        count: usize,
+        visitor: V,
+    ) -> Result<V::Value> {
+        self.visit_parts(count, Names::default(), visitor)
+    }
+
+    pub(super) fn visit_struct<'de, V: Visitor<'de>>(
+        &mut self,
+        names: Names,
+        visitor: V,
+    ) -> Result<V::Value> {
+        self.visit_parts(names.len(), names, visitor)
+    }
+
     /// Passes `count` parts to the visitor. They have `names` if they are the fields of a struct.
-    pub(super) fn visit_parts<'de, V: Visitor<'de>>(
+    fn visit_parts<'de, V: Visitor<'de>>(
         &mut self,
         count: usize,
         names: Names,
         visitor: V,
     ) -> Result<V::Value> {
-        let mut parts = Parts { generator: self, count, names, values: Vec::new() };
+        let mut parts = Parts { generator: self, count, names, value_hashes: Vec::new() };
         let value = visitor.visit_seq(&mut parts);
-        let values = parts.values;
-        self.record_struct(count, names, values);
+        let value_hashes = parts.value_hashes;
+        self.record_struct(count, names, value_hashes);
         value
     }
 
     /// Adds `count` parts to the transcript as a struct, unless they have no names.
-    fn record_struct(&mut self, count: usize, names: Names, values: Vec<Option<u64>>) {
+    fn record_struct(&mut self, count: usize, names: Names, value_hashes: Vec<Option<u64>>) {
         let all_have_names = count == names.len();
         if all_have_names {
             let owner = self.current_frame().location;
-            self.transcript.structs.push(StructRecord { owner, names: names.to_vec(), values });
+            self.transcript.structs.push(StructRecord {
+                owner,
+                names: names.to_vec(),
+                value_hashes,
+            });
         }
     }
 
     /// Chooses between an empty sequence or map and one with a single element.
     pub(super) fn choose_collection(&mut self, kind: Name) -> Result<Collection<'_, 'p>> {
         let has_element = self.choose_bool(kind, Effect::Shape)?;
-        let element = has_element.then(|| self.optional_frame(0));
+        let element = has_element.then(|| self.content_frame());
         let caused_by = element.and_then(|frame| frame.caused_by);
         Ok(Collection { generator: self, element, caused_by })
     }
@@ -53,14 +73,14 @@ struct Parts<'g, 'p> {
     count: usize,
     names: Names,
     /// A hash of each part so far, or `None` for a part that takes no bytes.
-    values: Vec<Option<u64>>,
+    value_hashes: Vec<Option<u64>>,
 }
 
 impl<'de> SeqAccess<'de> for Parts<'_, '_> {
     type Error = Failure;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        let index = self.values.len();
+        let index = self.value_hashes.len();
         if index == self.count {
             return Ok(None);
         }
@@ -72,7 +92,7 @@ impl<'de> SeqAccess<'de> for Parts<'_, '_> {
 
         let first_item = self.generator.transcript.items.len();
         let value = self.generator.within_frame(frame, |generator| seed.deserialize(generator));
-        self.values.push(self.generator.transcript.hash_since(first_item));
+        self.value_hashes.push(self.generator.transcript.hash_since(first_item));
         value.map(Some)
     }
 }
@@ -141,10 +161,10 @@ impl<'de> VariantAccess<'de> for Variant<'_, '_> {
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, count: usize, visitor: V) -> Result<V::Value> {
-        self.generator.visit_parts(count, &[], visitor)
+        self.generator.visit_tuple(count, visitor)
     }
 
     fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Result<V::Value> {
-        self.generator.visit_parts(fields.len(), fields, visitor)
+        self.generator.visit_struct(fields, visitor)
     }
 }

@@ -93,7 +93,7 @@ impl<'de> Deserializer<'de> for &mut Generator<'_> {
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         if self.choose_bool(kind::OPTION, Effect::Shape)? {
-            self.within_frame(self.optional_frame(0), |generator| visitor.visit_some(generator))
+            self.within_frame(self.content_frame(), |generator| visitor.visit_some(generator))
         } else {
             visitor.visit_none()
         }
@@ -118,7 +118,7 @@ impl<'de> Deserializer<'de> for &mut Generator<'_> {
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(self, count: usize, visitor: V) -> Result<V::Value> {
-        self.visit_parts(count, &[], visitor)
+        self.visit_tuple(count, visitor)
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
@@ -128,7 +128,7 @@ impl<'de> Deserializer<'de> for &mut Generator<'_> {
         visitor: V,
     ) -> Result<V::Value> {
         self.within_frame(self.container_frame::<V>(name), |generator| {
-            generator.visit_parts(count, &[], visitor)
+            generator.visit_tuple(count, visitor)
         })
     }
 
@@ -139,7 +139,7 @@ impl<'de> Deserializer<'de> for &mut Generator<'_> {
         visitor: V,
     ) -> Result<V::Value> {
         self.within_frame(self.container_frame::<V>(name), |generator| {
-            generator.visit_parts(fields.len(), fields, visitor)
+            generator.visit_struct(fields, visitor)
         })
     }
 

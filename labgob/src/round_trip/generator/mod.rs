@@ -35,7 +35,8 @@ const FRAMES_MAX: usize = 64;
 ///
 /// In `struct Line { from: Point, to: Point }`, `from.x` and `to.x` are two sites, but all `Line`s
 /// share these two, wherever they occur.
-pub(super) type Site = u64;
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Site(u64);
 
 /// The default option for each site at which the type rejects option 0.
 pub(super) type Defaults = BTreeMap<Site, usize>;
@@ -84,14 +85,14 @@ pub(super) struct Frame {
 
 impl Frame {
     pub(super) fn site(&self) -> Site {
-        self.holder_path.number(self.inner_path.finish()).finish()
+        Site(self.holder_path.number(self.inner_path.finish()).finish())
     }
 }
 
 /// Answers the requests of a `Deserialize` for one value, and records its answers.
 pub(super) struct Generator<'p> {
     /// The options to take for the first choices. Later choices take their defaults.
-    pub(super) prefix: &'p [usize],
+    pub(super) dictated: &'p [usize],
     defaults: &'p Defaults,
     /// The choices so far, in order.
     pub(super) choices: Vec<Choice>,
@@ -104,16 +105,16 @@ pub(super) struct Generator<'p> {
 }
 
 impl<'p> Generator<'p> {
-    pub(super) fn new(prefix: &'p [usize], defaults: &'p Defaults) -> Generator<'p> {
+    pub(super) fn new(dictated: &'p [usize], defaults: &'p Defaults) -> Generator<'p> {
         let root = Frame {
-            location: Location::default(),
+            location: Location::WHOLE_TYPE,
             holder_path: Hash::new(),
             inner_path: Hash::new(),
             first_choice: 0,
             caused_by: None,
         };
         Generator {
-            prefix,
+            dictated,
             defaults,
             choices: Vec::new(),
             frames: vec![root],
@@ -131,8 +132,8 @@ impl<'p> Generator<'p> {
     fn choose(&mut self, kind: Name, option_count: usize, effect: Effect) -> Result<usize> {
         let frame = self.current_frame();
         let site = frame.site();
-        let option = match self.prefix.get(self.choices.len()) {
-            Some(&dictated) => dictated,
+        let option = match self.dictated.get(self.choices.len()) {
+            Some(&option) => option,
             None => self.defaults.get(&site).copied().unwrap_or(0),
         };
         if option >= option_count || self.would_recurse_forever(site) {
@@ -155,7 +156,7 @@ impl<'p> Generator<'p> {
         self.frames
             .iter()
             .filter_map(|frame| frame.caused_by)
-            .any(|index| index >= self.prefix.len() && self.choices[index].site == site)
+            .any(|index| index >= self.dictated.len() && self.choices[index].site == site)
     }
 
     /// The frame for part `index` of the current value, such as a field or an element of a tuple.
@@ -165,7 +166,12 @@ impl<'p> Generator<'p> {
         Frame { inner_path, first_choice: self.choices.len(), caused_by: None, ..frame }
     }
 
-    /// The frame for a part that exists because of the last choice, such as the value in a `Some`.
+    /// The frame for the only content of the `Some` or the collection that was just chosen.
+    fn content_frame(&self) -> Frame {
+        self.optional_frame(0)
+    }
+
+    /// The frame for a part that exists because of the last choice, such as variant `index`.
     fn optional_frame(&self, index: usize) -> Frame {
         Frame { caused_by: Some(self.choices.len() - 1), ..self.part_frame(index) }
     }
