@@ -162,6 +162,13 @@ impl<'de> Source<'de> {
         }
     }
 
+    /// Reads a length, and then that many bytes.
+    #[inline]
+    pub(crate) fn take_slice(&mut self) -> Result<&'de [u8], Failure> {
+        let length = self.take_unsigned()?;
+        self.take_bytes(length)
+    }
+
     /// Reads the next `count` bytes, without copying them.
     #[inline]
     pub(crate) fn take_bytes(&mut self, count: u64) -> Result<&'de [u8], Failure> {

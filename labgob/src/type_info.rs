@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::evolution::Search;
 use crate::names::without_modules;
 use crate::round_trip::{Coverage, Flaw};
-use crate::trace::{ANY_KIND, Walk, trace};
+use crate::trace::{ANY_KIND, TypeName, Walk, trace};
 
 /// Equals no fingerprint, because those have only 32 bits. Unlike an `Option`, it lets the
 /// decoder's fast path decide with a single comparison.
@@ -105,12 +105,14 @@ impl TypeInfo {
 pub(crate) fn analyse(walk: Walk, rust_name: &str) -> TypeInfo {
     let traced = trace(walk);
 
-    let full_name = if traced.is_named { traced.name.clone() } else { without_modules(rust_name) };
-    let name = if traced.name == ANY_KIND {
+    let full_name = match traced.name {
+        TypeName::Declared(name) => name.to_owned(),
+        TypeName::Kind(_) => without_modules(rust_name),
+    };
+    let name = match traced.name {
         // serde reveals neither a name nor a kind. Type parameters could contain parentheses.
-        full_name.chars().take_while(|&c| c != '<').collect()
-    } else {
-        traced.name
+        TypeName::Kind(ANY_KIND) => full_name.chars().take_while(|&c| c != '<').collect(),
+        TypeName::Declared(name) | TypeName::Kind(name) => name.to_owned(),
     };
 
     let special_case = match traced.unsupported_reason {

@@ -5,13 +5,11 @@
 //! copies of the value on the stack, at each level.
 
 use serde::de::value::U32Deserializer;
-use serde::de::{
-    DeserializeSeed, EnumAccess, IntoDeserializer, MapAccess, SeqAccess, VariantAccess, Visitor,
-};
+use serde::de::{DeserializeSeed, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor};
 
 use super::Reader;
 use crate::error::{Failure, Result};
-use crate::evolution::Definition;
+use crate::evolution::{Definition, FieldCounts};
 use crate::names::Names;
 
 /// Memory is allocated for at most this many elements before the first of them is decoded. A larger
@@ -20,11 +18,23 @@ const PREALLOCATED_ELEMENTS_MAX: u64 = 8;
 
 /// The fields of a struct or the elements of a tuple, whose number is fixed by the type.
 pub(super) struct FixedParts<'r, 'de> {
-    pub(super) reader: &'r mut Reader<'de>,
-    pub(super) remaining: usize,
-    /// While a value is being converted to an older version, the number of fields at the end that
-    /// this version lacks. Otherwise 0.
-    pub(super) fields_to_remove: usize,
+    reader: &'r mut Reader<'de>,
+    remaining: usize,
+    /// How many fields at the end must be removed to convert the value to an older version.
+    fields_to_remove: usize,
+}
+
+impl<'r, 'de> FixedParts<'r, 'de> {
+    #[inline]
+    pub(super) fn new(reader: &'r mut Reader<'de>, count: usize) -> Self {
+        FixedParts { reader, remaining: count, fields_to_remove: 0 }
+    }
+
+    /// The fields of a struct that is read with an older version of its type.
+    pub(super) fn of_older_struct(reader: &'r mut Reader<'de>, counts: &FieldCounts) -> Self {
+        let FieldCounts { kept, to_remove } = *counts;
+        FixedParts { reader, remaining: kept + to_remove, fields_to_remove: to_remove }
+    }
 }
 
 impl<'de> SeqAccess<'de> for FixedParts<'_, 'de> {
@@ -113,34 +123,35 @@ impl<'de> MapAccess<'de> for Collection<'_, 'de> {
     }
 }
 
-/// The index of an enum variant, followed by its content.
-pub(super) struct Variant<'r, 'de> {
+/// A value of an enum: the index of a variant, followed by its content.
+pub(super) struct Enum<'r, 'de> {
     pub(super) reader: &'r mut Reader<'de>,
-    /// The definition of the enum.
     pub(super) definition: Definition,
-    /// The index of the variant, once it was read.
-    pub(super) index: usize,
 }
 
-impl<'de> EnumAccess<'de> for Variant<'_, 'de> {
+impl<'r, 'de> EnumAccess<'de> for Enum<'r, 'de> {
     type Error = Failure;
-    type Variant = Self;
+    type Variant = Variant<'r, 'de>;
 
     #[inline]
-    fn variant_seed<S: DeserializeSeed<'de>>(mut self, seed: S) -> Result<(S::Value, Self)> {
-        let index: u32 = self.reader.source.take_unsigned()?;
-        self.index = index as usize;
-        if let Some(version_state) = &mut self.reader.version_state {
-            version_state.check_variant(
-                self.definition,
-                self.index,
-                self.reader.source.position(),
-            )?;
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self::Variant)> {
+        let Enum { reader, definition } = self;
+        let tag: u32 = reader.source.take_unsigned()?;
+        let index = tag as usize;
+        if let Some(version_state) = &mut reader.version_state {
+            version_state.check_variant(definition, index, reader.source.position())?;
         }
 
-        let index: U32Deserializer<Failure> = index.into_deserializer();
-        Ok((seed.deserialize(index)?, self))
+        let identifier = seed.deserialize(U32Deserializer::<Failure>::new(tag))?;
+        Ok((identifier, Variant { reader, enum_definition: definition, index }))
     }
+}
+
+/// The content of the variant whose `index` has just been read.
+pub(super) struct Variant<'r, 'de> {
+    reader: &'r mut Reader<'de>,
+    enum_definition: Definition,
+    index: usize,
 }
 
 impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
@@ -158,12 +169,12 @@ impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
 
     #[inline]
     fn tuple_variant<V: Visitor<'de>>(self, count: usize, visitor: V) -> Result<V::Value> {
-        visitor.visit_seq(FixedParts { reader: self.reader, remaining: count, fields_to_remove: 0 })
+        visitor.visit_seq(FixedParts::new(self.reader, count))
     }
 
     #[inline]
     fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Result<V::Value> {
-        let definition = self.definition.struct_variant(self.index, fields);
+        let definition = self.enum_definition.struct_variant(self.index, fields);
         self.reader.read_fields(definition, visitor)
     }
 }

@@ -23,7 +23,7 @@ use crate::error::{Cause, Failure, Result};
 use crate::evolution::{Definition, FieldCounts, VersionState};
 use crate::names::{Name, Names};
 use crate::trace::NOT_SELF_DESCRIBING;
-use compound::{Collection, FixedParts, Variant};
+use compound::{Collection, Enum, FixedParts};
 
 /// Decodes one value's body.
 pub(crate) struct Reader<'de> {
@@ -78,18 +78,9 @@ impl<'de> Reader<'de> {
         Ok(())
     }
 
-    /// Reads a length, and then that many bytes.
-    #[inline]
-    fn take_slice(&mut self) -> Result<&'de [u8]> {
-        let length = self.source.take_unsigned()?;
-        self.source.take_bytes(length)
-    }
-
     #[inline]
     fn read_tuple<V: Visitor<'de>>(&mut self, count: usize, visitor: V) -> Result<V::Value> {
-        self.read_nested(|reader| {
-            visitor.visit_seq(FixedParts { reader, remaining: count, fields_to_remove: 0 })
-        })
+        self.read_nested(|reader| visitor.visit_seq(FixedParts::new(reader, count)))
     }
 
     /// Decodes the fields of a struct or variant.
@@ -102,11 +93,7 @@ impl<'de> Reader<'de> {
         if self.version_state.is_some() {
             return self.read_older_fields(definition, visitor);
         }
-        visitor.visit_seq(FixedParts {
-            reader: self,
-            remaining: definition.parts.len(),
-            fields_to_remove: 0,
-        })
+        visitor.visit_seq(FixedParts::new(self, definition.parts.len()))
     }
 
     /// Like [`read_fields`](Reader::read_fields), for a value of an older version of its type.
@@ -119,11 +106,7 @@ impl<'de> Reader<'de> {
     ) -> Result<V::Value> {
         let start = self.position();
         let counts = self.begin_older_struct(definition);
-        let value = visitor.visit_seq(FixedParts {
-            reader: self,
-            remaining: counts.kept + counts.to_remove,
-            fields_to_remove: counts.to_remove,
-        });
+        let value = visitor.visit_seq(FixedParts::of_older_struct(self, &counts));
         self.end_older_struct(definition, start, value.as_ref().err());
         value.map_err(|failure| failure.in_older_struct(definition, counts.kept))
     }
@@ -210,7 +193,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 
     #[inline]
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        match std::str::from_utf8(self.take_slice()?) {
+        match std::str::from_utf8(self.source.take_slice()?) {
             Ok(text) => visitor.visit_borrowed_str(text),
             Err(error) => Err(Failure::corrupt(format!("a string is not UTF-8: {error}"))),
         }
@@ -223,7 +206,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 
     #[inline]
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        visitor.visit_borrowed_bytes(self.take_slice()?)
+        visitor.visit_borrowed_bytes(self.source.take_slice()?)
     }
 
     #[inline]
@@ -301,7 +284,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         visitor: V,
     ) -> Result<V::Value> {
         let definition = Definition::of_enum(name, variants);
-        self.read_nested(|reader| visitor.visit_enum(Variant { reader, definition, index: 0 }))
+        self.read_nested(|reader| visitor.visit_enum(Enum { reader, definition }))
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, _visitor: V) -> Result<V::Value> {

@@ -32,8 +32,8 @@ pub(super) fn likely_combinations(truncations: &[Truncation]) -> VecDeque<Versio
     // Double the permitted weight until all combinations are listed or the list is full.
     let mut weight_max = WEIGHT_MIN;
     loop {
-        let has_heavier = list.add_by_weight(&mut Vec::new(), weight_max);
-        if !has_heavier || list.seen.len() >= COMBINATIONS_MAX {
+        let left_out = list.add_by_weight(&mut Vec::new(), weight_max);
+        if left_out == 0 || list.is_full() {
             return list.guesses;
         }
         weight_max = weight_max.saturating_mul(2);
@@ -50,6 +50,10 @@ struct Combinations<'g> {
 }
 
 impl Combinations<'_> {
+    fn is_full(&self) -> bool {
+        self.seen.len() >= COMBINATIONS_MAX
+    }
+
     /// Adds a combination if it is new. Single truncations have been tried before, and are ignored.
     fn add(&mut self, combination: &[usize]) {
         if combination.len() > 1 && self.seen.insert(combination.to_vec()) {
@@ -83,22 +87,23 @@ impl Combinations<'_> {
     }
 
     /// Adds all extensions of `combination` that multiply its weight by at most `weight_max`.
-    /// Returns whether any extensions were left out.
-    fn add_by_weight(&mut self, combination: &mut Vec<usize>, weight_max: usize) -> bool {
-        let mut has_heavier = false;
+    /// Returns how often it left out an extension, because of its weight or for lack of room.
+    fn add_by_weight(&mut self, combination: &mut Vec<usize>, weight_max: usize) -> u64 {
+        let mut left_out = 0;
         for index in self.extensions_of(combination) {
             let Truncation { definition, name_count } = self.truncations[index];
-            let weight = definition.parts.len() - name_count + 1;
-            if weight > weight_max || self.seen.len() >= COMBINATIONS_MAX {
-                has_heavier = true;
+            let lost_parts = definition.parts.len() - name_count;
+            let weight = lost_parts + 1;
+            if weight > weight_max || self.is_full() {
+                left_out += 1;
                 continue;
             }
 
             combination.push(index);
             self.add(combination);
-            has_heavier |= self.add_by_weight(combination, weight_max / weight);
+            left_out += self.add_by_weight(combination, weight_max / weight);
             combination.pop();
         }
-        has_heavier
+        left_out
     }
 }

@@ -18,31 +18,31 @@ use crate::trace::Hash;
 pub(super) struct TrialLog {
     shallow: Arc<Shallow>,
     /// The uncovered structs, in the order of their first occurrence.
-    structs: Vec<Definition>,
+    uncovered: Vec<Definition>,
     /// A hash of where each struct starts and ends. It shows whether two readings split the bytes
     /// in the same way.
     pub(super) layout: Hash,
     /// Whether the current struct has requested a field that the value lacks.
     has_missing_part: bool,
     /// The struct at which the reading failed, because the value lacks a field that has no default.
-    lacks_default: Option<Definition>,
+    too_short_struct: Option<Definition>,
 }
 
 impl TrialLog {
     pub(super) fn new(shallow: Arc<Shallow>) -> TrialLog {
         TrialLog {
             shallow,
-            structs: Vec::new(),
+            uncovered: Vec::new(),
             layout: Hash::new(),
             has_missing_part: false,
-            lacks_default: None,
+            too_short_struct: None,
         }
     }
 
     /// Records a struct if it is uncovered and has not occurred before.
     pub(super) fn begin_struct(&mut self, definition: Definition) {
-        if !self.shallow.covered.contains(&definition) && !self.structs.contains(&definition) {
-            self.structs.push(definition);
+        if !self.shallow.covered.contains(&definition) && !self.uncovered.contains(&definition) {
+            self.uncovered.push(definition);
         }
     }
 
@@ -59,7 +59,7 @@ impl TrialLog {
     ) {
         let had_missing_part = std::mem::take(&mut self.has_missing_part);
         if had_missing_part && error.is_some_and(Failure::has_too_few_parts) {
-            self.lacks_default = Some(definition);
+            self.too_short_struct = Some(definition);
         }
         if !range.is_empty() {
             self.layout = self.layout.number(range.start as u64).number(range.end as u64);
@@ -82,12 +82,14 @@ impl Guess {
     /// Adds the structs that the last reading met for the first time, and any lower bound that it
     /// found.
     pub(super) fn learn(&mut self, log: &TrialLog) {
-        for &definition in log.structs.iter().skip(self.truncations.len()) {
+        for &definition in log.uncovered.iter().skip(self.truncations.len()) {
             self.truncations.push(Truncation { definition, name_count: definition.parts.len() });
         }
 
-        let too_short =
-            self.truncations.iter().find(|guessed| Some(guessed.definition) == log.lacks_default);
+        let too_short = self
+            .truncations
+            .iter()
+            .find(|guessed| Some(guessed.definition) == log.too_short_struct);
         if let Some(too_short) = too_short {
             self.lower_bounds.insert(too_short.definition, too_short.name_count + 1);
         }

@@ -22,7 +22,7 @@ use crate::NO_LIMIT;
 use crate::bytes::Source;
 use crate::deserialize::Reader;
 use crate::error::{Cause, Failure, Result};
-use crate::trace::witness;
+use crate::trace::witness::Witness;
 use crate::type_info::TypeInfo;
 
 /// Reads a value of one type. This module takes such a function instead of a type parameter, so
@@ -55,20 +55,30 @@ impl Version {
             return read_shallow(self, shallow, &body, limit, read_value);
         }
 
-        // If the fingerprint cannot cover all structs, the body begins with a hash of the value's
-        // structure (a witness), which reveals how many fields they had.
-        let exact_version = if self.has_witness {
-            witness::check(type_info.walk, self, &mut body, limit)
-        } else {
-            Ok(self.clone())
-        };
-        match exact_version {
-            Ok(version) => {
-                let state = VersionState { version: &version, purpose: Purpose::Decode };
-                state.read(body, limit, read_value)
-            }
+        if !self.has_witness {
+            return VersionState::for_decoding(self).read(body, limit, read_value);
+        }
+
+        match self.take_exact_version(type_info, &mut body, limit) {
+            Ok(version) => VersionState::for_decoding(&version).read(body, limit, read_value),
             Err(failure) => ReadOutcome { result: Err(failure), offset: body.position() },
         }
+    }
+
+    /// Consumes the hash of the value's structure (the witness) with which `body` begins. It
+    /// reveals the number of fields of each struct that the fingerprint cannot cover.
+    fn take_exact_version(
+        &self,
+        type_info: &TypeInfo,
+        body: &mut Source<'_>,
+        limit: usize,
+    ) -> Result<Version> {
+        let witness = Witness::take(body)?;
+        // The witness itself does not count against the limit.
+        if body.remaining() > limit {
+            return Err(Cause::OverLimit.into());
+        }
+        witness.identify_version(type_info.walk, self, body.clone())
     }
 }
 
@@ -107,6 +117,10 @@ pub(crate) struct FieldCounts {
 }
 
 impl VersionState<'_> {
+    fn for_decoding(version: &Version) -> VersionState<'_> {
+        VersionState { version, purpose: Purpose::Decode }
+    }
+
     /// Calls `read_value` with a reader that consults this state.
     pub(super) fn read(
         self,

@@ -38,6 +38,14 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Adds `version` to [`DESCRIBED_VERSIONS`], if it is new and there is room.
+fn share_with_other_types(version: &Version) {
+    let mut described = lock(&DESCRIBED_VERSIONS);
+    if described.len() < DESCRIBED_VERSIONS_MAX && !described.contains(version) {
+        described.push(version.clone());
+    }
+}
+
 /// Empties [`DESCRIBED_VERSIONS`], so that a test does not profit from earlier descriptions.
 #[cfg(test)]
 pub(crate) fn forget_descriptions() {
@@ -63,10 +71,21 @@ struct Progress {
     aliases: AliasCounts,
     /// The number of elements of [`DESCRIBED_VERSIONS`] that were tried.
     described_versions_tried: usize,
-    /// The remaining guesses that shorten several structs or enums. It is `None` until each has
-    /// been tried alone, because the list is built from those results.
-    combinations: Option<VecDeque<Version>>,
+    phase: Phase,
 }
+
+/// What a search tries next, once it has tried all the described versions.
+#[derive(Default)]
+enum Phase {
+    /// It shortens each struct or enum alone. The results determine the combinations.
+    #[default]
+    SingleDefinitions,
+    /// It shortens several at once.
+    Combinations { untried: VecDeque<Version> },
+}
+
+/// A search has no guess left.
+struct Exhausted;
 
 /// Whether the current type can decode the values of a guessed version.
 #[derive(PartialEq, Eq)]
@@ -84,9 +103,7 @@ impl TypeInfo {
         let mut progress = lock(&self.search.progress);
         progress.ensure_started(self.walk);
         while !progress.versions.contains_key(&fingerprint) {
-            if !progress.advance(self.walk) {
-                return None;
-            }
+            progress.advance(self.walk).ok()?;
         }
         progress.versions.get(&fingerprint).cloned()
     }
@@ -106,27 +123,23 @@ impl TypeInfo {
             || self.find_version(fingerprint).is_some_and(|version| !version.lacks_default)
     }
 
-    /// Like [`can_read`](TypeInfo::can_read), but tries only `guesses` instead of searching. A
-    /// match is added to [`DESCRIBED_VERSIONS`], so that the searches for other types try it too.
-    pub(super) fn can_read_with_guesses(
+    /// Finds the version with `fingerprint` among the `guesses` from a description, and adds it to
+    /// [`DESCRIBED_VERSIONS`], so that the searches for other types try it too.
+    pub(super) fn learn_described_version(
         &self,
         fingerprint: Fingerprint,
         guesses: Vec<Version>,
-    ) -> bool {
+    ) -> Option<Arc<Version>> {
         let mut progress = lock(&self.search.progress);
         progress.ensure_started(self.walk);
         let mut guesses = guesses.into_iter();
         while !progress.versions.contains_key(&fingerprint) {
-            let Some(guess) = guesses.next() else { return false };
-            progress.try_guess(self.walk, guess);
+            progress.try_guess(self.walk, guesses.next()?);
         }
 
-        let version: &Version = &progress.versions[&fingerprint];
-        let mut described = lock(&DESCRIBED_VERSIONS);
-        if described.len() < DESCRIBED_VERSIONS_MAX && !described.contains(version) {
-            described.push(version.clone());
-        }
-        !version.lacks_default
+        let version = &progress.versions[&fingerprint];
+        share_with_other_types(version);
+        Some(Arc::clone(version))
     }
 }
 
@@ -139,25 +152,26 @@ impl Progress {
         }
     }
 
-    /// Takes the next step in the order given at the top of this file. Returns `false` if no guess
-    /// is left.
-    fn advance(&mut self, walk: Walk) -> bool {
+    /// Takes the next step in the order given at the top of this file.
+    fn advance(&mut self, walk: Walk) -> Result<(), Exhausted> {
         let described = lock(&DESCRIBED_VERSIONS).get(self.described_versions_tried).cloned();
         if let Some(described) = described {
             self.described_versions_tried += 1;
             self.try_guess(walk, described);
-            return true;
+            return Ok(());
         }
 
-        let Some(combinations) = &mut self.combinations else {
-            let decodable = self.try_single_definitions(walk);
-            self.combinations = Some(likely_combinations(&decodable));
-            return true;
-        };
-
-        let Some(combination) = combinations.pop_front() else { return false };
-        self.try_guess(walk, combination);
-        true
+        match &mut self.phase {
+            Phase::SingleDefinitions => {
+                let decodable = self.try_single_definitions(walk);
+                self.phase = Phase::Combinations { untried: likely_combinations(&decodable) };
+            }
+            Phase::Combinations { untried } => {
+                let combination = untried.pop_front().ok_or(Exhausted)?;
+                self.try_guess(walk, combination);
+            }
+        }
+        Ok(())
     }
 
     /// Tries every way of shortening a single struct or enum. Returns the guesses in which all the

@@ -61,7 +61,7 @@ pub(super) fn read_shallow(
     read_value: &mut ReadValue<'_>,
 ) -> ReadOutcome {
     let mut trials = Trials { version, shallow, body, read_value, guess: Guess::default() };
-    let current = trials.read(limit);
+    let current = trials.try_guess(limit);
     if current.fit.is_some() {
         return current.outcome;
     }
@@ -107,7 +107,7 @@ fn try_all_versions(
 
     let mut trials =
         Trials { version: &version, shallow, body, read_value, guess: Guess::default() };
-    let current = trials.read(EMPTY_ELEMENTS_MAX);
+    let current = trials.try_guess(EMPTY_ELEMENTS_MAX);
     Some(trials.try_older_versions(&current, EMPTY_ELEMENTS_MAX))
 }
 
@@ -140,8 +140,8 @@ enum Verdict {
 }
 
 impl Trials<'_, '_> {
-    /// Reads the value with the present guess.
-    fn read(&mut self, max_empty_elements: usize) -> Reading {
+    /// Reads the value with the present guess, which learns from that what to vary next.
+    fn try_guess(&mut self, max_empty_elements: usize) -> Reading {
         let version = self.version.clone().with_truncations(self.guess.truncations.iter().copied());
         let mut log = TrialLog::new(Arc::clone(self.shallow));
         let state = VersionState { version: &version, purpose: Purpose::Trial(&mut log) };
@@ -167,7 +167,7 @@ impl Trials<'_, '_> {
             if spent >= budget {
                 return Verdict::Ambiguous(shortened_struct);
             }
-            let reading = self.read(max_empty_elements);
+            let reading = self.try_guess(max_empty_elements);
             spent = spent.saturating_add(reading.cost);
 
             let Some(fit) = reading.fit else { continue };

@@ -2,41 +2,54 @@
 //!
 //! One made-up element reveals the type of all elements. If the type rejects it, the next *walk*
 //! (run of the type's `Deserialize`) leaves the collection empty, to reach whatever follows it.
+//! Even an empty collection tells the walker to *expect* its parts, so that we notice if no walk
+//! ever reaches them. In that case the first [`Round`] of walks is followed by a more thorough one.
+
+use std::ops::Range;
 
 use serde::de::{DeserializeSeed, MapAccess, SeqAccess};
 
 use super::path::Step;
+use super::state::Round;
 use super::walker::Walker;
 use crate::error::{Failure, Result};
 
-/// Gives a visitor the elements of a sequence or the entries of a map. A made-up collection has one
-/// element if we are exploring the element's type, and is empty otherwise.
+/// Gives a visitor the elements of a sequence or the entries of a map.
 pub(super) struct Collection<'s, 'de> {
-    pub(super) walker: Walker<'s, 'de>,
-    /// The number of elements that are left: at most 1, unless an encoded value is being read.
-    pub(super) remaining: u64,
+    walker: Walker<'s, 'de>,
+    /// The indexes of the elements that the visitor has not requested yet.
+    indexes: Range<u64>,
 }
 
-impl Collection<'_, '_> {
-    /// Moves on to the next element, and returns whether there is one to provide. `steps` leads to
-    /// its parts: one for a sequence, two for a map.
-    fn advance(&mut self, steps: &[Step]) -> bool {
-        for &step in steps {
-            self.walker.expect_parts(step, 1);
+impl<'s, 'de> Collection<'s, 'de> {
+    /// `length` is 1 for a made-up collection, and the real length for an encoded one.
+    pub(super) fn new(walker: Walker<'s, 'de>, length: u64) -> Collection<'s, 'de> {
+        Collection { walker, indexes: 0..length }
+    }
+
+    /// Provides the next element, or the value of the next entry without its key.
+    fn next_part<S: DeserializeSeed<'de>>(
+        &mut self,
+        step: Step,
+        seed: S,
+    ) -> Result<Option<S::Value>> {
+        self.walker.expect_part(step);
+        let Some(_index) = self.indexes.next() else { return Ok(None) };
+        if !self.walker.should_provide(step) {
+            return Ok(None);
         }
-        if self.remaining == 0 {
-            return false;
-        }
-        self.remaining -= 1;
-        steps.iter().all(|&step| self.walker.should_provide(self.walker.path.step(step, 0)))
+        self.walker.walk_optional_part(self.walker.path.step(step), seed).map(Some)
     }
 
     /// Whether to make up a map's value without its key. If the type rejects the made-up key, this
-    /// is a way to still see the type of the values. Only the second round of walks does so,
-    /// because the first must reproduce the fingerprints of early releases.
-    fn skips_key(&self) -> bool {
-        let state = &self.walker.state;
-        state.is_thorough && state.is_still_rejected(self.walker.path.step(Step::Key, 0))
+    /// is a way to still see the type of the values.
+    fn should_skip_key(&self) -> bool {
+        let Walker { state, path, .. } = &self.walker;
+        match state.round() {
+            // This round must reproduce the fingerprints of early releases, which never did so.
+            Round::Shallow => false,
+            Round::Thorough => state.is_still_rejected(path.step(Step::Key)),
+        }
     }
 }
 
@@ -44,11 +57,7 @@ impl<'de> SeqAccess<'de> for Collection<'_, 'de> {
     type Error = Failure;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        let path = self.walker.path.step(Step::Element, 0);
-        if !self.advance(&[Step::Element]) {
-            return Ok(None);
-        }
-        self.walker.try_optional_part(path, |walker| walker.walk_part(path, seed)).map(Some)
+        self.next_part(Step::Element, seed)
     }
 }
 
@@ -56,32 +65,33 @@ impl<'de> MapAccess<'de> for Collection<'_, 'de> {
     type Error = Failure;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        let key = self.walker.path.step(Step::Key, 0);
-        if !self.advance(&[Step::Key, Step::Value]) {
+        self.walker.expect_part(Step::Key);
+        self.walker.expect_part(Step::Value);
+        let Some(_index) = self.indexes.next() else { return Ok(None) };
+
+        // A visitor that gets a key will request its value, so we provide both or neither.
+        if !self.walker.should_provide(Step::Key) || !self.walker.should_provide(Step::Value) {
             return Ok(None);
         }
-        self.walker.try_optional_part(key, |walker| walker.walk_part(key, seed)).map(Some)
+        self.walker.walk_optional_part(self.walker.path.step(Step::Key), seed).map(Some)
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
-        let path = self.walker.path.step(Step::Value, 0);
-        self.walker.try_optional_part(path, |walker| walker.walk_part(path, seed))
+        self.walker.walk_optional_part(self.walker.path.step(Step::Value), seed)
     }
 
     fn next_entry_seed<K: DeserializeSeed<'de>, V: DeserializeSeed<'de>>(
         &mut self,
-        key: K,
-        value: V,
+        key_seed: K,
+        value_seed: V,
     ) -> Result<Option<(K::Value, V::Value)>> {
-        if !self.skips_key() {
-            let Some(key) = self.next_key_seed(key)? else { return Ok(None) };
-            return self.next_value_seed(value).map(|value| Some((key, value)));
+        if self.should_skip_key() {
+            // Walk the value to record its type, but leave the map empty, since there is no key.
+            self.next_part(Step::Value, value_seed)?;
+            return Ok(None);
         }
 
-        // Walk the value to record its type, but leave the map empty, since there is no key.
-        if self.advance(&[Step::Value]) {
-            self.next_value_seed(value)?;
-        }
-        Ok(None)
+        let Some(key) = self.next_key_seed(key_seed)? else { return Ok(None) };
+        self.next_value_seed(value_seed).map(|value| Some((key, value)))
     }
 }

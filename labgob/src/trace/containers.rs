@@ -8,9 +8,11 @@
 
 use std::collections::BTreeMap;
 
+use super::TypeName;
 use super::hash::Hash;
 use super::path::Path;
-use super::walker::Walker;
+use super::structure::Request;
+use super::walker::{Mode, Walker};
 use crate::error::Result;
 use crate::evolution::Definition;
 use crate::names::Name;
@@ -25,62 +27,72 @@ impl<'de> Walker<'_, 'de> {
         visitor_name: Name,
         size: usize,
     ) -> Result<Walker<'_, 'de>> {
-        if self.is_reading() {
+        if self.is_replaying() {
             // An encoded value is hashed in the order of its requests, so paths do not matter.
             self.record_detailed_request(kind, Hash::new().text(definition.name).finish())?;
-            return Ok(self.step_to(Path::ROOT));
+            return Ok(self.walker_at(Path::ROOT));
         }
 
-        let number = self.record_container(kind, definition, visitor_name)?;
-        let occurrence = self.state.containers.get_mut(number).enter(self.is_exploring);
-
+        let id = self.record_container(kind, definition, visitor_name)?;
+        let container = self.state.containers.get_mut(id);
         let properties = &mut self.state.properties;
         properties.largest_size = properties.largest_size.max(size);
-        properties.is_recursive |= occurrence == Occurrence::InsideItself;
+        properties.is_recursive |= container.is_open();
 
-        let mut inside = self.step_to(Path::inside(number));
-        inside.is_exploring &= occurrence == Occurrence::Unexplored;
+        let mode_inside = container.enter(self.mode);
+        let mut inside = self.walker_at(Path::inside(id));
+        inside.mode = mode_inside;
         Ok(inside)
     }
 
-    /// Records that a value of the container `number` has ended, with or without an error.
-    pub(super) fn leave_container(&mut self, number: u32) {
-        if !self.is_reading() {
-            self.state.containers.get_mut(number).open_values -= 1;
+    /// Records that a value of a container has ended, with or without an error.
+    pub(super) fn leave_container(&mut self, id: ContainerId) {
+        if !self.is_replaying() {
+            self.state.containers.get_mut(id).leave();
         }
     }
 
-    /// Records which container is at this position, and returns its number.
+    /// Records which container is at this position.
     fn record_container(
         &mut self,
         kind: Name,
         definition: Definition,
         visitor_name: Name,
-    ) -> Result<u32> {
+    ) -> Result<ContainerId> {
         let serde_name = definition.name;
 
         // The very first request names the whole type.
-        let properties = &mut self.state.properties;
-        if properties.name.is_none() {
-            properties.name = Some(serde_name.to_owned());
-            properties.is_named = true;
-        }
+        self.state.properties.name.get_or_insert(TypeName::Declared(serde_name));
 
         let part_names = &definition.parts[..self.state.version.name_count(definition)];
         let names_hash = Hash::new().text(serde_name).names(part_names).finish();
         let key = ContainerKey { visitor_name, serde_name, names_hash };
-        let number = self.state.containers.register(key);
+        let id = self.state.containers.register(key);
 
-        let detail = Hash::new().number(names_hash).number(u64::from(number)).finish();
-        self.record_named_request(kind, detail, serde_name)?;
-        Ok(number)
+        let detail = Hash::new().number(names_hash).number(id.number()).finish();
+        self.record(Request { kind, detail, name: serde_name })?;
+        Ok(id)
     }
 }
 
-/// The containers of one type, numbered from 1 in the order of their first occurrence.
+/// Numbers the containers of one type from 1, in the order of their first occurrence. The numbers
+/// enter fingerprints.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ContainerId(u32);
+
+impl ContainerId {
+    /// An imaginary container around the whole type.
+    pub(super) const ROOT: ContainerId = ContainerId(0);
+
+    pub(super) fn number(self) -> u64 {
+        self.0.into()
+    }
+}
+
+/// The containers of one type.
 #[derive(Default)]
 pub(super) struct Containers {
-    numbers: BTreeMap<ContainerKey, u32>,
+    ids: BTreeMap<ContainerKey, ContainerId>,
     /// Container number `n` is at index `n - 1`.
     list: Vec<Container>,
 }
@@ -94,16 +106,20 @@ impl Containers {
         }
     }
 
-    /// Returns the number of a container, and assigns the next one if the container is new.
-    fn register(&mut self, key: ContainerKey) -> u32 {
-        *self.numbers.entry(key).or_insert_with(|| {
+    /// Returns the id of a container, and assigns the next one if the container is new.
+    fn register(&mut self, key: ContainerKey) -> ContainerId {
+        *self.ids.entry(key).or_insert_with(|| {
             self.list.push(Container::default());
-            self.list.len() as u32
+            ContainerId(self.list.len() as u32)
         })
     }
 
-    pub(super) fn get_mut(&mut self, number: u32) -> &mut Container {
-        &mut self.list[number as usize - 1]
+    pub(super) fn get(&self, id: ContainerId) -> &Container {
+        &self.list[id.0 as usize - 1]
+    }
+
+    pub(super) fn get_mut(&mut self, id: ContainerId) -> &mut Container {
+        &mut self.list[id.0 as usize - 1]
     }
 }
 
@@ -122,33 +138,33 @@ struct ContainerKey {
 #[derive(Default)]
 pub(super) struct Container {
     /// The number of values of this container that the current walk has entered and not yet left.
-    pub(super) open_values: u32,
+    open_values: u32,
     /// Whether the current walk has entered it while exploring.
     is_explored: bool,
     /// For an enum, a variant that is known not to contain the same enum again.
     pub(super) finite_variant: Option<u32>,
 }
 
-/// How a value of a container relates to the earlier ones in the same walk.
-#[derive(PartialEq, Eq)]
-enum Occurrence {
-    Unexplored,
-    AlreadyExplored,
-    InsideItself,
-}
-
 impl Container {
-    /// Records that a value of this container begins.
-    fn enter(&mut self, is_exploring: bool) -> Occurrence {
-        let occurrence = if self.open_values > 0 {
-            Occurrence::InsideItself
-        } else if self.is_explored {
-            Occurrence::AlreadyExplored
-        } else {
-            Occurrence::Unexplored
-        };
+    /// Whether the walk is inside a value of this container.
+    fn is_open(&self) -> bool {
+        self.open_values > 0
+    }
+
+    /// Whether the walk is inside a value of this container that no other such value encloses.
+    pub(super) fn is_in_outermost_value(&self) -> bool {
+        self.open_values == 1
+    }
+
+    /// Records that a value of this container begins, and returns the mode for its parts.
+    fn enter(&mut self, mode_outside: Mode) -> Mode {
+        let is_repetition = self.is_open() || self.is_explored;
         self.open_values += 1;
-        self.is_explored |= is_exploring;
-        occurrence
+        self.is_explored |= mode_outside == Mode::Exploring;
+        if is_repetition { Mode::Filling } else { mode_outside }
+    }
+
+    fn leave(&mut self) {
+        self.open_values -= 1;
     }
 }

@@ -79,9 +79,9 @@ impl<'de> Deserializer<'de> for Walker<'_, 'de> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
-        let path = self.path.step(Step::Some, 0);
-        if self.answer_option(path)? {
-            self.try_optional_part(path, |walker| visitor.visit_some(walker.one_level_down(path)))
+        if self.answer_option()? {
+            let path = self.path.step(Step::Some);
+            self.try_optional_part(path, |walker| visitor.visit_some(walker.enter_nested(path)))
         } else {
             visitor.visit_none()
         }
@@ -103,14 +103,14 @@ impl<'de> Deserializer<'de> for Walker<'_, 'de> {
     ) -> Result<V::Value> {
         let definition = Definition::of_struct(name, &[]);
         self.walk_container("newtype struct", definition, visitor, |mut walker, visitor| {
-            let path = walker.path.step(Step::Content, 0);
-            visitor.visit_newtype_struct(walker.on_same_level(path))
+            let path = walker.path.step(Step::Content);
+            visitor.visit_newtype_struct(walker.enter_inline(path))
         })
     }
 
     fn deserialize_seq<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
-        let remaining = self.answer_length(kind::SEQUENCE)?;
-        visitor.visit_seq(Collection { walker: self, remaining })
+        let length = self.answer_length(kind::SEQUENCE)?;
+        visitor.visit_seq(Collection::new(self, length))
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(mut self, count: usize, visitor: V) -> Result<V::Value> {
@@ -128,13 +128,13 @@ impl<'de> Deserializer<'de> for Walker<'_, 'de> {
         self.walk_container("tuple struct", definition, visitor, |mut walker, visitor| {
             let path = walker.path;
             walker.record_detailed_request("tuple", count as u64)?;
-            walker.on_same_level(path).walk_tuple(count, visitor)
+            walker.enter_inline(path).walk_tuple(count, visitor)
         })
     }
 
     fn deserialize_map<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
-        let remaining = self.answer_length(kind::MAP)?;
-        visitor.visit_map(Collection { walker: self, remaining })
+        let length = self.answer_length(kind::MAP)?;
+        visitor.visit_map(Collection::new(self, length))
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -156,14 +156,8 @@ impl<'de> Deserializer<'de> for Walker<'_, 'de> {
         visitor: V,
     ) -> Result<V::Value> {
         let definition = Definition::of_enum(name, variants);
-        self.walk_container("enum", definition, visitor, |mut walker, visitor| {
-            let attempt = walker.choose_variant(definition)?;
-            let value = visitor.visit_enum(walker.enter_variant(definition, &attempt));
-            match value {
-                Ok(_) => walker.record_variant_success(&attempt),
-                Err(_) => walker.record_variant_failure(&attempt),
-            }
-            value
+        self.walk_container("enum", definition, visitor, |walker, visitor| {
+            walker.walk_variant(definition, visitor)
         })
     }
 
@@ -188,17 +182,26 @@ impl<'de> Walker<'_, 'de> {
         path: Path,
         seed: S,
     ) -> Result<S::Value> {
-        let value = seed.deserialize(self.one_level_down(path));
+        let value = seed.deserialize(self.enter_nested(path));
         if value.is_ok() {
-            self.state.mark_filler_accepted();
+            self.state.fillers.clear_pending();
         }
         value.map_err(Failure::in_enclosing_value)
+    }
+
+    /// Like [`walk_part`](Walker::walk_part), but a later walk avoids the part if it is rejected.
+    pub(super) fn walk_optional_part<S: DeserializeSeed<'de>>(
+        &mut self,
+        path: Path,
+        seed: S,
+    ) -> Result<S::Value> {
+        self.try_optional_part(path, |walker| walker.walk_part(path, seed))
     }
 
     /// Calls `body` to make up a part that a value can do without, such as the content of an
     /// `Option`. If the type rejects the part, a later walk leaves it out to reach what follows.
     #[inline(never)]
-    pub(super) fn try_optional_part<T>(
+    fn try_optional_part<T>(
         &mut self,
         path: Path,
         body: impl FnOnce(&mut Self) -> Result<T>,

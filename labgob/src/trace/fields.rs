@@ -8,6 +8,9 @@
 //!
 //! The generic functions run only once for each type, so inlining them would waste build time.
 
+use std::collections::VecDeque;
+use std::ops::Range;
+
 use serde::de::value::StrDeserializer;
 use serde::de::{DeserializeSeed, IntoDeserializer, MapAccess, SeqAccess, Visitor};
 
@@ -29,12 +32,13 @@ impl<'de> Walker<'_, 'de> {
         let count = self.expect_fields(definition);
         let before_attempt = self.state.checkpoint();
 
-        let value = if let Some(order) = self.order_by_name(count) {
+        let value = if self.state.passes_fields_by_name(self.path) {
+            let indexes = self.fields_with_rejected_last(count);
             let walker = self.reborrow();
-            visitor.visit_map(FieldsByName { walker, fields: definition.parts, order, next: 0 })
+            visitor.visit_map(FieldsByName { walker, names: definition.parts, indexes })
         } else {
-            let walker = self.on_same_level(self.path);
-            visitor.visit_seq(PartsInOrder { walker, step: Step::Field, next: 0, count })
+            let walker = self.enter_inline(self.path);
+            visitor.visit_seq(PartsInOrder { walker, step: Step::Field, indexes: 0..count })
         };
 
         if value.is_ok() {
@@ -53,45 +57,42 @@ impl<'de> Walker<'_, 'de> {
     ) -> Result<V::Value> {
         self.expect_parts(Step::Element, count);
         let walker = self.reborrow();
-        let value = visitor.visit_seq(PartsInOrder { walker, step: Step::Element, next: 0, count });
+        let value =
+            visitor.visit_seq(PartsInOrder { walker, step: Step::Element, indexes: 0..count });
         if value.is_ok() {
             self.mark_all_parts_reached(Step::Element);
         }
         value
     }
 
-    /// Returns how many of a struct's fields to keep, counting their aliases too. Fields are only
-    /// ever appended, so an older version of the struct has just the first few of its current
-    /// fields. The number comes from the encoded value if we are reading one, and otherwise from
-    /// the version of the type that is being described.
-    pub(super) fn name_count(&mut self, definition: Definition) -> usize {
-        match &mut self.state.input {
-            Some(input) => input.record_struct(definition, &self.state.version),
+    /// Returns how many names of a struct to keep, counting aliases too. Fields are only ever
+    /// appended, so an older version of the struct has just the first few. If an encoded value is
+    /// being replayed, it decides the number, and each call adds the names to its hash.
+    pub(super) fn record_field_names(&mut self, definition: Definition) -> usize {
+        match &mut self.state.replay {
+            Some(replay) => replay.witness.add_struct(definition, &self.state.version).field_count,
             None => self.state.version.name_count(definition),
         }
     }
 
     /// Records that the fields of `definition` follow, and returns their number.
     fn expect_fields(&mut self, definition: Definition) -> usize {
-        if self.is_exploring {
+        if self.is_exploring() {
             self.state.structure.add_definition(definition, self.path);
         }
-        let name_count = self.name_count(definition);
+        let name_count = self.record_field_names(definition);
         let field_count = self.state.version.without_aliases(definition, name_count);
         self.expect_parts(Step::Field, field_count);
         field_count
     }
 
-    /// Returns the order in which to pass a struct's fields by name, with those that have rejected
-    /// a value last. Returns `None` if the fields are passed by position.
-    fn order_by_name(&self, field_count: usize) -> Option<Vec<usize>> {
-        if !self.state.passes_fields_by_name(self.path) {
-            return None;
-        }
-        let mut order: Vec<usize> = (0..field_count).collect();
-        order
-            .sort_by_key(|&field| self.state.was_ever_rejected(self.path.step(Step::Field, field)));
-        Some(order)
+    /// Returns the indexes of a struct's fields in the order in which to pass them by name.
+    fn fields_with_rejected_last(&self, field_count: usize) -> VecDeque<usize> {
+        let mut indexes: Vec<usize> = (0..field_count).collect();
+        indexes.sort_by_key(|&index| {
+            self.state.was_ever_rejected(self.path.indexed_step(Step::Field, index))
+        });
+        indexes.into()
     }
 
     /// Records that a struct could not be built from `field_count` fields. Returns the error to
@@ -104,7 +105,7 @@ impl<'de> Walker<'_, 'de> {
         before_attempt: Checkpoint,
     ) -> Failure {
         // If this attempt revealed nothing new, repeating it would fail in the same way.
-        if self.is_exploring && !self.state.has_changed_since(before_attempt) {
+        if self.is_exploring() && !self.state.has_changed_since(before_attempt) {
             self.state.switch_to_fields_by_name(self.path);
         }
 
@@ -122,8 +123,8 @@ struct PartsInOrder<'s, 'de> {
     walker: Walker<'s, 'de>,
     /// Whether the parts are fields or elements.
     step: Step,
-    next: usize,
-    count: usize,
+    /// The indexes of the parts that are still to be passed.
+    indexes: Range<usize>,
 }
 
 impl<'de> SeqAccess<'de> for PartsInOrder<'_, 'de> {
@@ -131,11 +132,8 @@ impl<'de> SeqAccess<'de> for PartsInOrder<'_, 'de> {
 
     #[inline(never)]
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        if self.next == self.count {
-            return Ok(None);
-        }
-        let path = self.walker.path.step(self.step, self.next);
-        self.next += 1;
+        let Some(index) = self.indexes.next() else { return Ok(None) };
+        let path = self.walker.path.indexed_step(self.step, index);
         self.walker.walk_part(path, seed).map(Some)
     }
 }
@@ -143,29 +141,27 @@ impl<'de> SeqAccess<'de> for PartsInOrder<'_, 'de> {
 /// Gives a visitor the fields of a struct as a map from names to values, which allows any order.
 struct FieldsByName<'s, 'de> {
     walker: Walker<'s, 'de>,
-    fields: Names,
-    /// The indexes of the `fields`, in the order in which to pass them.
-    order: Vec<usize>,
-    /// The position in `order` of the next field to pass.
-    next: usize,
+    names: Names,
+    /// The indexes of the fields that are still to be passed, in that order.
+    indexes: VecDeque<usize>,
 }
 
 impl<'de> MapAccess<'de> for FieldsByName<'_, 'de> {
     type Error = Failure;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        let Some(&field) = self.order.get(self.next) else { return Ok(None) };
-        let name: StrDeserializer<'_, Failure> = self.fields[field].into_deserializer();
+        let Some(&index) = self.indexes.front() else { return Ok(None) };
+        let name: StrDeserializer<'_, Failure> = self.names[index].into_deserializer();
         seed.deserialize(name).map(Some)
     }
 
     #[inline(never)]
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
-        let field = *self.order.get(self.next).ok_or_else(Failure::end_of_walk)?;
-        self.next += 1;
-        let path = self.walker.path.step(Step::Field, field);
-        if self.walker.is_exploring {
-            self.walker.try_optional_part(path, |walker| walker.walk_part(path, seed))
+        let index = self.indexes.pop_front().ok_or_else(Failure::end_of_walk)?;
+        let path = self.walker.path.indexed_step(Step::Field, index);
+        if self.walker.is_exploring() {
+            // This records a rejection, which moves the field to the end in the next walk.
+            self.walker.walk_optional_part(path, seed)
         } else {
             self.walker.walk_part(path, seed)
         }

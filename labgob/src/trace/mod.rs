@@ -51,6 +51,7 @@ mod fields;
 pub(crate) mod fillers;
 mod hash;
 mod path;
+mod replay;
 mod state;
 mod structure;
 mod variants;
@@ -65,6 +66,7 @@ use crate::Fingerprint;
 use crate::depth::StackUse;
 use crate::error::Result;
 use crate::evolution::{AliasCounts, Definition, Version};
+use crate::names::Name;
 pub(crate) use hash::Hash;
 use state::TraceState;
 use walker::Walker;
@@ -84,6 +86,14 @@ const DEPTH_MAX: usize = 64;
 /// The walks over one type end after this many requests, even if the description is incomplete.
 const REQUESTS_MAX: u64 = 200_000;
 
+/// What serde calls a type.
+pub(crate) enum TypeName {
+    /// The name of a struct or an enum.
+    Declared(Name),
+    /// Any other type has only a kind, such as "sequence".
+    Kind(Name),
+}
+
 /// Everything that the walks have found out about one type.
 pub(crate) struct Traced {
     pub(crate) fingerprint: Fingerprint,
@@ -97,10 +107,7 @@ pub(crate) struct Traced {
     /// Whether some parts of the type were never reached. The fingerprint cannot detect a change to
     /// them, so each value must carry a hash of its own structure (a [`witness`]).
     pub(crate) has_hidden_parts: bool,
-    /// serde's name of the type, or the name of its kind if it has none.
-    pub(crate) name: String,
-    /// Whether `name` is that of a struct or an enum, rather than a kind such as "sequence".
-    pub(crate) is_named: bool,
+    pub(crate) name: TypeName,
     /// The reason why the type cannot be encoded, if the first round of walks found that it needs a
     /// self-describing format.
     pub(crate) unsupported_reason: Option<&'static str>,
@@ -138,22 +145,21 @@ pub(crate) fn trace_version(walk: Walk, version: Version) -> Traced {
 
     // Early releases had only this first round, and the types that they could encode must stay
     // supported. So it alone decides whether a type is unsupported.
-    let mut hash = run_round(walk, &mut state);
-    let shallow_fingerprint = Fingerprint(hash.short());
+    let shallow_hash = run_round(walk, &mut state);
     let shallow_definitions = state.structure.definitions();
     let unsupported_reason = state.properties.unsupported_reason;
 
-    if state.has_hidden_parts() {
+    let facts_hash = if state.has_hidden_parts() {
         state.start_thorough_round();
-        hash = run_round(walk, &mut state);
-    }
+        run_round(walk, &mut state)
+    } else {
+        shallow_hash
+    };
 
     // An unsupported type needs no witness, because none of its values is ever encoded.
     let has_hidden_parts = state.has_hidden_parts() && unsupported_reason.is_none();
-    if has_hidden_parts {
-        // A witness changes the layout of the body, so the fingerprint must announce it.
-        hash = hash.text("with a witness");
-    }
+    // A witness changes the layout of the body, so the fingerprint must announce it.
+    let full_hash = if has_hidden_parts { facts_hash.text("with a witness") } else { facts_hash };
 
     let definitions = state.structure.part_types();
     // A hidden part would be mistaken for an alias, because neither is ever reached.
@@ -161,12 +167,11 @@ pub(crate) fn trace_version(walk: Walk, version: Version) -> Traced {
         if has_hidden_parts { AliasCounts::new() } else { state.structure.count_aliases() };
     Traced {
         stack: StackUse::new(state.properties.largest_size, state.properties.is_recursive),
-        fingerprint: Fingerprint(hash.short()),
-        shallow_fingerprint,
+        fingerprint: Fingerprint(full_hash.short()),
+        shallow_fingerprint: Fingerprint(shallow_hash.short()),
         shallow_definitions,
         has_hidden_parts,
-        name: state.properties.name.unwrap_or_else(|| "unknown".into()),
-        is_named: state.properties.is_named,
+        name: state.properties.name.unwrap_or(TypeName::Kind("unknown")),
         unsupported_reason,
         needs_self_description: state.properties.unsupported_reason.is_some(),
         definitions,

@@ -1,5 +1,6 @@
 //! Positions in a type, under which the requests of its `Deserialize` are recorded.
 
+use super::containers::ContainerId;
 use super::hash::Hash;
 use crate::evolution::Definition;
 
@@ -7,23 +8,26 @@ use crate::evolution::Definition;
 /// the nearest enclosing struct or enum, which we call its *container*.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Path {
-    /// The number of the enclosing struct or enum. 0 is the root, which contains only the type
-    /// itself.
-    pub(super) container: u32,
+    pub(super) container: ContainerId,
     /// A hash of the steps (field, element, and so on) that lead from the container to here.
     pub(super) steps: u64,
 }
 
 impl Path {
-    pub(super) const ROOT: Path = Path { container: 0, steps: 0 };
+    pub(super) const ROOT: Path = Path::inside(ContainerId::ROOT);
 
     /// The position at which all paths inside this container start.
-    pub(super) fn inside(container: u32) -> Path {
+    pub(super) const fn inside(container: ContainerId) -> Path {
         Path { container, steps: 0 }
     }
 
-    /// The position of a part of the value here, such as its field `index`.
-    pub(super) fn step(self, kind: Step, index: usize) -> Path {
+    /// The position of the only part of this kind, such as the content of the `Option` here.
+    pub(super) fn step(self, kind: Step) -> Path {
+        self.indexed_step(kind, 0)
+    }
+
+    /// The position of one of several parts, such as field `index` of the struct here.
+    pub(super) fn indexed_step(self, kind: Step, index: usize) -> Path {
         let hash = Hash::new().number(self.steps).number(kind as u64).number(index as u64);
         Path { steps: hash.finish(), ..self }
     }
@@ -31,7 +35,7 @@ impl Path {
     /// The positions of the fields or variants of `definition`, if it is described here.
     pub(super) fn parts(self, definition: Definition) -> impl DoubleEndedIterator<Item = Path> {
         let step = if definition.is_enum { Step::Variant } else { Step::Field };
-        (0..definition.parts.len()).map(move |index| self.step(step, index))
+        (0..definition.parts.len()).map(move |index| self.indexed_step(step, index))
     }
 }
 

@@ -13,11 +13,27 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::containers::Containers;
+use super::fillers::FillerOffers;
 use super::path::Path;
+use super::replay::Replay;
 use super::structure::Structure;
-use super::witness::Input;
-use super::{REQUESTS_MAX, fillers};
+use super::{REQUESTS_MAX, TypeName};
 use crate::evolution::Version;
+
+/// How hard a round of walks tries to get past the values that a type rejects.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Round {
+    /// The first round only avoids the rejected positions, as early releases did.
+    #[default]
+    Shallow,
+    /// The second also offers other strings and bytes, and requests a map's value without its key.
+    Thorough,
+}
+
+/// The type's rejection of a made-up value. It would recur until the next discovery.
+struct Rejection {
+    discoveries_before: u64,
+}
 
 /// A moment during a walk, with which to ask later whether the state has changed since.
 #[derive(Clone, Copy)]
@@ -29,9 +45,7 @@ pub(super) struct Checkpoint {
 #[derive(Default)]
 pub(super) struct Properties {
     /// The name of the type itself, which the very first request reveals.
-    pub(super) name: Option<String>,
-    /// Whether `name` is that of a struct or an enum, rather than a kind such as "sequence".
-    pub(super) is_named: bool,
+    pub(super) name: Option<TypeName>,
     /// The size in memory of the largest struct or enum, in bytes. It is used to estimate how much
     /// stack a value needs.
     pub(super) largest_size: usize,
@@ -53,7 +67,7 @@ pub(super) struct TraceState<'de> {
     /// The version of the type. It says which of the last fields or variants are to be ignored.
     pub(super) version: Version,
     /// The encoded value from which requests are answered. `None` if the answers are made up.
-    pub(super) input: Option<Input<'de>>,
+    pub(super) replay: Option<Replay<'de>>,
 
     // The description so far.
     pub(super) structure: Structure,
@@ -61,23 +75,15 @@ pub(super) struct TraceState<'de> {
     pub(super) properties: Properties,
 
     // What the next walk should do differently.
-    /// Whether this is the second round of walks, which tries harder to get past rejections: it
-    /// offers other strings and bytes, and requests a map's value without its key.
-    pub(super) is_thorough: bool,
+    round: Round,
     /// The enum variants that are described completely, so that later walks can choose others.
     finished_variants: BTreeSet<Path>,
-    /// The positions at which the type rejected a made-up value, each with the value of
-    /// `discoveries` at that time. Another attempt would fail in the same way until that counter
-    /// has increased.
-    rejected: BTreeMap<Path, u64>,
+    /// The latest rejection at each position.
+    rejections: BTreeMap<Path, Rejection>,
     /// Structs whose fields are passed by name, because one of them rejected its value.
     structs_by_name: BTreeSet<Path>,
-    /// For each position that takes a string or bytes, the index of the candidate in [`fillers`] to
-    /// offer next. A position without an entry gets the first candidate.
-    fillers: BTreeMap<Path, usize>,
-    /// The position of the last request, if it was for a string or bytes that the type has not
-    /// accepted yet. If the walk fails now, that value is taken to be the cause.
-    pending_filler: Option<Path>,
+    /// The made-up string or bytes (the *filler*) for each position that takes one.
+    pub(super) fillers: FillerOffers,
 
     // Progress. The top of this file explains the first two counters.
     changes: u64,
@@ -93,17 +99,21 @@ impl<'de> TraceState<'de> {
 
     /// Resets whatever the previous walk may have left behind when it failed.
     pub(super) fn start_walk(&mut self) {
-        self.pending_filler = None;
+        self.fillers.clear_pending();
         self.containers.start_walk();
+    }
+
+    pub(super) fn round(&self) -> Round {
+        self.round
     }
 
     /// Starts the second round of walks. It keeps the recorded requests, but forgets what was
     /// finished or rejected, so that every position is tried again.
     pub(super) fn start_thorough_round(&mut self) {
-        self.is_thorough = true;
+        self.round = Round::Thorough;
         self.requests = 0;
         self.finished_variants.clear();
-        self.rejected.clear();
+        self.rejections.clear();
         self.structs_by_name.clear();
     }
 
@@ -137,41 +147,27 @@ impl<'de> TraceState<'de> {
         self.changes += 1;
     }
 
-    /// Returns the index of the made-up string or bytes to offer at `path`, and remembers the
-    /// position in case the type rejects the value.
-    pub(super) fn offer_filler(&mut self, path: Path) -> usize {
-        self.pending_filler = Some(path);
-        self.fillers.get(&path).copied().unwrap_or(0)
-    }
-
-    /// Records that the type has accepted the last string or bytes, so that a later error is not
-    /// blamed on that value.
-    pub(super) fn mark_filler_accepted(&mut self) {
-        self.pending_filler = None;
-    }
-
     /// Called after a failed walk. If the type rejected a made-up string or bytes, the next walk
     /// offers the next candidate there. The first round always keeps the first candidate.
     pub(super) fn change_rejected_filler(&mut self) {
-        if !self.is_thorough {
+        if self.round == Round::Shallow {
             return;
         }
-        let Some(path) = self.pending_filler else { return };
-
-        let filler = self.fillers.entry(path).or_default();
-        if *filler + 1 < fillers::COUNT {
-            *filler += 1;
+        let has_new_filler = self.fillers.try_replace_pending();
+        if has_new_filler {
             self.count_discovery();
         }
     }
 
     pub(super) fn was_ever_rejected(&self, path: Path) -> bool {
-        self.rejected.contains_key(&path)
+        self.rejections.contains_key(&path)
     }
 
     /// Whether the type has rejected the value at `path`, and nothing has been discovered since.
     pub(super) fn is_still_rejected(&self, path: Path) -> bool {
-        self.rejected.get(&path) == Some(&self.discoveries)
+        self.rejections
+            .get(&path)
+            .is_some_and(|latest| latest.discoveries_before == self.discoveries)
     }
 
     /// Records that the type rejected the made-up value at `path`, so that later walks avoid it. If
@@ -179,7 +175,7 @@ impl<'de> TraceState<'de> {
     /// is recorded.
     pub(super) fn record_rejection(&mut self, path: Path, before_attempt: Checkpoint) {
         if !self.has_changed_since(before_attempt) && !self.is_still_rejected(path) {
-            self.rejected.insert(path, self.discoveries);
+            self.rejections.insert(path, Rejection { discoveries_before: self.discoveries });
             self.changes += 1;
         }
     }

@@ -24,18 +24,28 @@ pub(super) mod kind {
     pub(crate) const STRUCT_VARIANT: &str = "struct variant";
 }
 
-/// The request that `Deserialize` has made at one position.
-struct Fact {
-    /// Identifies the request. Only this enters the fingerprint.
-    hash: u64,
-    /// The name of the requested struct or enum, or a kind such as "u64" or "sequence".
-    name: Name,
+/// What `Deserialize` asks for at one position.
+#[derive(Clone, Copy)]
+pub(super) struct Request {
+    /// A kind of value, such as "u64", "tuple" or "struct".
+    pub(super) kind: Name,
+    /// Whatever else distinguishes the type, such as a tuple's length.
+    pub(super) detail: u64,
+    /// What descriptions call the type: the name of a struct or enum, and otherwise its kind.
+    pub(super) name: Name,
+}
+
+impl Request {
+    /// What the request contributes to the fingerprint.
+    fn hash(&self) -> u64 {
+        Hash::new().text(self.kind).number(self.detail).finish()
+    }
 }
 
 /// The facts about one type, and what is needed to tell whether any are missing.
 #[derive(Default)]
 pub(super) struct Structure {
-    facts: BTreeMap<Path, Fact>,
+    facts: BTreeMap<Path, Request>,
     /// The structs, enums and variants with named fields that were found, each with its path.
     definitions: BTreeMap<Definition, Path>,
     /// How many fields, elements or variants the value at a path should have.
@@ -45,15 +55,12 @@ pub(super) struct Structure {
 }
 
 impl Structure {
-    /// Records a request for a value of this `kind`, unless `path` has a fact already. `detail` is
-    /// whatever else distinguishes the type, such as a tuple's length. Returns whether it was new.
-    pub(super) fn add_fact(&mut self, path: Path, kind: Name, detail: u64, name: Name) -> bool {
-        if self.facts.contains_key(&path) {
-            return false;
-        }
-        let hash = Hash::new().text(kind).number(detail).finish();
-        self.facts.insert(path, Fact { hash, name });
-        true
+    pub(super) fn has_fact(&self, path: Path) -> bool {
+        self.facts.contains_key(&path)
+    }
+
+    pub(super) fn add_fact(&mut self, path: Path, request: Request) {
+        self.facts.insert(path, request);
     }
 
     /// Remembers that the fields or variants of `definition` are described under `path`, so that
@@ -76,13 +83,14 @@ impl Structure {
     /// Expects no more parts of the value at `path`. The count given to `expect_parts` may have
     /// been too high, because serde includes the aliases of fields, which no walk ever reaches.
     pub(super) fn mark_all_parts_reached(&mut self, path: Path, step: Step) {
+        // The entry must stay, or the next walk would expect the parts again.
         self.expected_parts.insert((path, step), 0);
     }
 
     /// Whether an expected part was never reached, so that the fingerprint is incomplete.
     pub(super) fn has_unreached_parts(&self) -> bool {
         self.expected_parts.iter().any(|(&(path, step), &count)| {
-            (0..count).any(|index| !self.reached.contains(&path.step(step, index)))
+            (0..count).any(|index| !self.reached.contains(&path.indexed_step(step, index)))
         })
     }
 
@@ -92,8 +100,8 @@ impl Structure {
 
     /// Hashes all requests that have been recorded, in the order of their paths.
     pub(super) fn hash_facts(&self) -> Hash {
-        self.facts.iter().fold(Hash::new(), |hash, (path, fact)| {
-            hash.number(u64::from(path.container)).number(path.steps).number(fact.hash)
+        self.facts.iter().fold(Hash::new(), |hash, (path, request)| {
+            hash.number(path.container.number()).number(path.steps).number(request.hash())
         })
     }
 
@@ -113,7 +121,7 @@ impl Structure {
         let mut aliases = AliasCounts::new();
         for (&definition, path) in &self.definitions {
             let from_the_end = path.parts(definition).rev();
-            let count = from_the_end.take_while(|part| !self.facts.contains_key(part)).count();
+            let count = from_the_end.take_while(|&part| !self.has_fact(part)).count();
             if count > 0 {
                 aliases.insert(definition, count);
             }
@@ -123,8 +131,8 @@ impl Structure {
 
     /// Formats the type at `path` for descriptions and messages, for example as `Option<u64>`.
     fn type_at(&self, path: Path) -> String {
-        let inside = |step| self.type_at(path.step(step, 0));
-        match self.facts.get(&path).map_or("?", |fact| fact.name) {
+        let inside = |step| self.type_at(path.step(step));
+        match self.facts.get(&path).map_or("?", |request| request.name) {
             kind::OPTION => format!("Option<{}>", inside(Step::Some)),
             kind::SEQUENCE => format!("[{}]", inside(Step::Element)),
             kind::MAP => format!("{{{}: {}}}", inside(Step::Key), inside(Step::Value)),

@@ -13,13 +13,13 @@ use super::hash::Hash;
 use super::path::{Path, Step};
 use super::state::Checkpoint;
 use super::structure::kind;
-use super::walker::Walker;
+use super::walker::{Mode, Walker};
 use crate::error::{Failure, Result};
 use crate::evolution::Definition;
 use crate::names::Names;
 
 /// An attempt to build a value of one variant.
-pub(super) struct Attempt {
+struct Attempt {
     variant: u32,
     path: Path,
     /// If the state does not change after this moment, the attempt has revealed nothing.
@@ -27,58 +27,71 @@ pub(super) struct Attempt {
 }
 
 impl<'de> Walker<'_, 'de> {
-    /// Chooses a variant of the current enum. If an encoded value is being read, that decides.
-    pub(super) fn choose_variant(&mut self, definition: Definition) -> Result<Attempt> {
+    /// Passes one variant of the current enum to `visitor`, and records how that went.
+    pub(super) fn walk_variant<V: Visitor<'de>>(
+        mut self,
+        definition: Definition,
+        visitor: V,
+    ) -> Result<V::Value> {
+        let attempt = self.begin_attempt(definition)?;
+        let walker = self.enter_inline(attempt.path);
+        let value =
+            visitor.visit_enum(ChosenVariant { walker, definition, variant: attempt.variant });
+        match value {
+            Ok(_) => self.record_variant_success(&attempt),
+            Err(_) => self.record_variant_failure(&attempt),
+        }
+        value
+    }
+
+    /// Settles on a variant. If an encoded value is being replayed, that decides.
+    fn begin_attempt(&mut self, definition: Definition) -> Result<Attempt> {
         let start = self.state.checkpoint();
-        if let Some(input) = &mut self.state.input {
-            let variant = input.take_variant(definition)?;
+        if let Some(replay) = &mut self.state.replay {
+            let variant = replay.source.take_unsigned()?;
+            replay.witness.add_variant(definition, variant)?;
             return Ok(Attempt { variant, path: self.path, start });
         }
 
-        let variant = self.make_up_variant(definition).ok_or_else(Failure::end_of_walk)?;
+        if self.must_find_finite_variant() {
+            self.mode = Mode::Exploring;
+        }
+        let variant_count = self.state.version.part_count(definition);
+        if self.is_exploring() {
+            self.state.structure.add_definition(definition, self.path);
+            self.expect_parts(Step::Variant, variant_count);
+        }
+
+        let variant = self.best_variant(variant_count).ok_or_else(Failure::end_of_walk)?;
         Ok(Attempt { variant, path: self.variant_path(variant), start })
     }
 
+    /// If no finite variant is known yet, the outermost value of the enum must look for one, even
+    /// in a part of the type that is not being explored.
+    fn must_find_finite_variant(&self) -> bool {
+        let container = self.state.containers.get(self.path.container);
+        container.finite_variant.is_none() && container.is_in_outermost_value()
+    }
+
     /// Returns the next variant to explore, or else the finite variant, if one is known.
-    fn make_up_variant(&mut self, definition: Definition) -> Option<u32> {
-        // If no finite variant is known yet, the outermost value of the enum must look for one,
-        // even in a part of the type that is not being explored.
-        let container = self.state.containers.get_mut(self.path.container);
-        let finite_variant = container.finite_variant;
-        let is_outermost = container.open_values == 1;
-        if finite_variant.is_none() && is_outermost {
-            self.is_exploring = true;
-        }
-        if !self.is_exploring {
+    fn best_variant(&self, variant_count: usize) -> Option<u32> {
+        let finite_variant = self.state.containers.get(self.path.container).finite_variant;
+        if !self.is_exploring() {
             return finite_variant;
         }
-
-        let count = self.state.version.part_count(definition);
-        self.state.structure.add_definition(definition, self.path);
-        self.expect_parts(Step::Variant, count);
-        (0..count as u32)
+        (0..variant_count as u32)
             .find(|&variant| self.state.is_variant_worth_exploring(self.variant_path(variant)))
             .or(finite_variant)
     }
 
     fn variant_path(&self, variant: u32) -> Path {
-        Path::inside(self.path.container).step(Step::Variant, variant as usize)
-    }
-
-    /// Returns what the enum's visitor needs to carry out `attempt`.
-    pub(super) fn enter_variant(
-        &mut self,
-        definition: Definition,
-        attempt: &Attempt,
-    ) -> ChosenVariant<'_, 'de> {
-        let walker = self.on_same_level(attempt.path);
-        ChosenVariant { walker, definition, variant: attempt.variant }
+        Path::inside(self.path.container).indexed_step(Step::Variant, variant as usize)
     }
 
     /// Records that a value of the variant was built. If that revealed nothing new, the variant is
     /// fully described, so later walks move on to the next.
-    pub(super) fn record_variant_success(&mut self, attempt: &Attempt) {
-        if self.is_reading() {
+    fn record_variant_success(&mut self, attempt: &Attempt) {
+        if self.is_replaying() {
             return;
         }
 
@@ -88,21 +101,21 @@ impl<'de> Walker<'_, 'de> {
             self.state.count_discovery();
         }
 
-        if self.is_exploring && !self.state.has_changed_since(attempt.start) {
+        if self.is_exploring() && !self.state.has_changed_since(attempt.start) {
             self.state.finish_variant(attempt.path);
         }
     }
 
     /// Records that no value of the variant could be built, so that later walks try others.
-    pub(super) fn record_variant_failure(&mut self, attempt: &Attempt) {
-        if self.is_exploring {
+    fn record_variant_failure(&mut self, attempt: &Attempt) {
+        if self.is_exploring() {
             self.state.record_rejection(attempt.path, attempt.start);
         }
     }
 }
 
 /// Tells an enum's visitor which variant was chosen, and then provides the variant's content.
-pub(super) struct ChosenVariant<'s, 'de> {
+struct ChosenVariant<'s, 'de> {
     walker: Walker<'s, 'de>,
     /// The name of the enum and the names of its variants.
     definition: Definition,
@@ -129,7 +142,7 @@ impl<'de> VariantAccess<'de> for ChosenVariant<'_, 'de> {
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value> {
         let mut walker = self.walker;
         walker.record_request(kind::NEWTYPE_VARIANT)?;
-        let path = walker.path.step(Step::Content, 0);
+        let path = walker.path.step(Step::Content);
         walker.walk_part(path, seed)
     }
 
@@ -140,7 +153,7 @@ impl<'de> VariantAccess<'de> for ChosenVariant<'_, 'de> {
 
     fn struct_variant<V: Visitor<'de>>(mut self, fields: Names, visitor: V) -> Result<V::Value> {
         let definition = self.definition.struct_variant(self.variant as usize, fields);
-        let name_count = self.walker.name_count(definition);
+        let name_count = self.walker.record_field_names(definition);
         let names = Hash::new().names(&fields[..name_count]);
         self.walker.record_detailed_request(kind::STRUCT_VARIANT, names.finish())?;
         self.walker.walk_fields(definition, visitor)
