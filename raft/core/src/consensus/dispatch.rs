@@ -79,13 +79,13 @@ impl Node {
         effects: &mut Effects,
     ) {
         // What a follower said before it lost its disk is no longer true.
-        let is_still_valid = match &reply {
-            Reply::Append(reply) => self.note_recovering(from, sent.number, reply.recovering),
-            Reply::Snapshot(reply) => self.note_recovering(from, sent.number, reply.recovering),
-            Reply::Vote(_) | Reply::TimeoutNow(_) => true,
-        };
-        if !is_still_valid {
-            return;
+        if let Reply::Append(AppendEntriesReply { recovering, .. })
+        | Reply::Snapshot(InstallSnapshotReply { recovering, .. }) = reply
+        {
+            let is_still_valid = self.note_recovering(from, sent.number, recovering);
+            if !is_still_valid {
+                return;
+            }
         }
 
         // Any reply shows a leader that the follower is reachable (`note_contact`). One about the

@@ -9,6 +9,13 @@ use std::sync::Arc;
 use crate::messages::{Reply, Request};
 use crate::types::{Command, Index, LogPosition, ServerId, Term};
 
+/// A server numbers its requests from 0 after each start, in the order in which it sends them.
+/// Replies can be reordered, so this number shows how old the information in a reply is.
+pub(super) type RequestNumber = u64;
+
+/// A server numbers its saves from 1 after each start. They become durable in that order.
+pub(super) type SaveNumber = u64;
+
 /// An input to [`Node::step`](super::Node::step). An event may arrive late, twice or never, and the
 /// core ignores those that no longer matter.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -44,7 +51,7 @@ pub enum Event {
     },
     /// The save with this number (`Effects::save_number`) and all earlier ones are on the disk.
     /// Used only with [`Config::delayed_saves`](super::Config::delayed_saves).
-    Saved { number: u64 },
+    Saved { number: SaveNumber },
     /// The service has taken a snapshot of its state after the entry at `index` (§7). Ignored if
     /// the service has not received that entry, or if a snapshot already includes it.
     SnapshotTaken {
@@ -66,8 +73,7 @@ pub struct Sent {
     /// The term in which the request was sent. In a later term, only the term in the answer
     /// matters.
     pub(super) term: Term,
-    /// The number of the request, counted since the start of this server.
-    pub(super) number: u64,
+    pub(super) number: RequestNumber,
     pub(super) what: SentWhat,
 }
 

@@ -203,7 +203,8 @@ fn check_heartbeats_show_history(node: &Node, effects: &Effects) {
     for call in &effects.messages {
         let Request::Append(args) = &call.request else { continue };
         if args.prev.index == Index::ZERO && args.entries.is_empty() {
-            let has_answered = leader.follower(call.to).is_some_and(|peer| peer.answered > 0);
+            let has_answered =
+                leader.follower(call.to).is_some_and(|peer| peer.has_ever_answered());
             assert!(
                 !has_answered,
                 "recovery: {} has entries, but its heartbeat tells {} that the group is new",

@@ -13,7 +13,7 @@
 //! them, and they are not on the disk.
 //!
 //! ```text
-//!      retained_after │ retained[0] …… retained[n-1] = base │ entries[0] ……
+//!      retained.prev │ retained.entries, ending with the base │ entries[0] ……
 //! ```
 
 use std::collections::VecDeque;
@@ -29,17 +29,12 @@ pub(super) struct Log {
     /// The last entry the snapshot includes. Its index never decreases.
     base: LogPosition,
     entries: VecDeque<Entry>,
-    /// The position before the first retained entry; the base if none is retained.
-    retained_after: LogPosition,
-    /// The entries `retained_after.index + 1 ..= base.index`.
-    retained: VecDeque<Entry>,
-    /// The approximate memory used by the retained entries, in bytes.
-    retained_bytes: usize,
+    retained: Retained,
 }
 
 impl Log {
     pub(super) fn new(base: LogPosition, entries: VecDeque<Entry>) -> Log {
-        Log { base, entries, retained_after: base, ..Log::default() }
+        Log { base, entries, retained: Retained { prev: base, ..Retained::default() } }
     }
 
     #[inline]
@@ -93,16 +88,11 @@ impl Log {
     /// The position at `index` if the entries after it can be sent, because they are in the log or
     /// retained.
     pub(super) fn sendable_after(&self, index: Index) -> Option<LogPosition> {
-        let next_is_retained = (self.retained_after.index..self.base.index).contains(&index);
-        if !next_is_retained {
-            return self.position_at(index);
+        if index < self.base.index {
+            self.retained.position_at(index)
+        } else {
+            self.position_at(index)
         }
-
-        let term = match index.distance_from(self.retained_after.index) {
-            0 => self.retained_after.term,
-            distance => self.retained[distance - 1].term,
-        };
-        Some(LogPosition { index, term })
     }
 
     /// The entries from `first` on, which may be a retained one. Returns at most `max_entries`, and
@@ -114,8 +104,7 @@ impl Log {
 
         // The batch may begin among the retained entries and continue in the log.
         let log_start = self.base.index.next();
-        let retained_count = log_start.distance_from(first).min(self.retained.len());
-        let retained = self.retained.range(self.retained.len() - retained_count..);
+        let retained = self.retained.newest(log_start.distance_from(first));
         let in_log = self.entries.range(self.slot(first.max(log_start))..);
         let available = retained.chain(in_log).take(max_entries);
 
@@ -161,33 +150,27 @@ impl Log {
         if keeps_suffix {
             // The covered entries are retained until `release_entries` discards them.
             for entry in self.entries.drain(..base.index.distance_from(self.base.index)) {
-                self.retained_bytes += memory_of(&entry);
-                self.retained.push_back(entry);
+                self.retained.push(entry);
             }
         } else {
             self.entries.clear();
-            self.retained.clear();
-            self.retained_bytes = 0;
-            self.retained_after = base;
+            self.retained.restart_after(base);
         }
         self.base = base;
         keeps_suffix
     }
 
     pub(super) fn retains_entries(&self) -> bool {
-        !self.retained.is_empty()
+        !self.retained.entries.is_empty()
     }
 
     /// Removes retained entries before `first`. Then removes the oldest ones until the rest takes
     /// at most `max_bytes`.
     pub(super) fn release_entries(&mut self, first: Index, max_bytes: usize) {
-        while let Some(entry) = self.retained.front()
-            && (self.retained_after.index.next() < first || self.retained_bytes > max_bytes)
+        while self.retains_entries()
+            && (self.retained.first_index() < first || self.retained.bytes > max_bytes)
         {
-            self.retained_bytes -= memory_of(entry);
-            self.retained_after =
-                LogPosition { index: self.retained_after.index.next(), term: entry.term };
-            self.retained.pop_front();
+            self.retained.remove_oldest();
         }
     }
 
@@ -201,6 +184,53 @@ impl Log {
     #[inline]
     fn slot(&self, index: Index) -> usize {
         index.distance_from(self.base.index) - 1
+    }
+}
+
+/// The last entries that the snapshot covers, which a leader keeps for its followers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Retained {
+    /// The position before the first of `entries`.
+    prev: LogPosition,
+    entries: VecDeque<Entry>,
+    /// The approximate memory that the entries use.
+    bytes: usize,
+}
+
+impl Retained {
+    fn first_index(&self) -> Index {
+        self.prev.index.next()
+    }
+
+    /// The position at `index`, if that is `prev` or a retained entry.
+    fn position_at(&self, index: Index) -> Option<LogPosition> {
+        if index < self.first_index() {
+            return (index == self.prev.index).then_some(self.prev);
+        }
+        let entry = self.entries.get(index.distance_from(self.first_index()))?;
+        Some(LogPosition { index, term: entry.term })
+    }
+
+    /// Up to `count` entries from the end, in log order.
+    fn newest(&self, count: usize) -> impl Iterator<Item = &Entry> + Clone {
+        self.entries.range(self.entries.len().saturating_sub(count)..)
+    }
+
+    fn push(&mut self, entry: Entry) {
+        self.bytes += memory_of(&entry);
+        self.entries.push_back(entry);
+    }
+
+    fn remove_oldest(&mut self) {
+        let Some(entry) = self.entries.pop_front() else { return };
+        self.bytes -= memory_of(&entry);
+        self.prev = LogPosition { index: self.first_index(), term: entry.term };
+    }
+
+    fn restart_after(&mut self, prev: LogPosition) {
+        self.entries.clear();
+        self.bytes = 0;
+        self.prev = prev;
     }
 }
 

@@ -212,14 +212,14 @@ impl Node {
             let peer =
                 responsive_follower(self, voter).ok_or(ChangeRejected::Unreachable(voter))?;
             let lag = self.commit.distance_from(peer.matched());
-            if peer.recovering.is_some() || lag > self.config.batch_entries {
+            if peer.is_recovering() || lag > self.config.batch_entries {
                 return Err(ChangeRejected::Behind { id: voter, entries: lag });
             }
         }
 
         let can_acknowledge = |id| {
             id == self.config.id
-                || responsive_follower(self, id).is_some_and(|peer| peer.recovering.is_none())
+                || responsive_follower(self, id).is_some_and(|peer| !peer.is_recovering())
         };
         let has_quorum = new_members.are_majority(can_acknowledge);
         if has_quorum { Ok(()) } else { Err(ChangeRejected::NoMajority) }
@@ -233,7 +233,7 @@ fn responsive_follower(node: &Node, id: ServerId) -> Option<&Progress> {
 
     // A server that crashed while the group was idle has the whole log, and no request with
     // entries has timed out, so also check when it last replied.
-    let has_replied = peer.answered > 0;
+    let has_replied = peer.has_ever_answered();
     let is_recent = node.now.since(peer.heard) < node.config.timing.election_max;
     (has_replied && is_recent && !peer.is_silent()).then_some(peer)
 }

@@ -28,6 +28,7 @@
 
 use std::fmt;
 
+use super::event::RequestNumber;
 use super::quorum::majority;
 use super::{Effects, Node, Role};
 use crate::marks::cover;
@@ -107,7 +108,7 @@ pub(super) struct Reads {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Round {
     /// The sequence number of the round's first request. Answers to it and to later ones count.
-    first_request: u64,
+    first_request: RequestNumber,
     /// The id of the last read that this round confirms.
     up_to: u64,
     /// The commit index at the start of the round.
@@ -210,10 +211,14 @@ impl Node {
     }
 
     /// Records that a follower has answered request `number` in this term.
-    pub(super) fn note_answer(&mut self, from: ServerId, number: u64, effects: &mut Effects) {
+    pub(super) fn note_answer(
+        &mut self,
+        from: ServerId,
+        number: RequestNumber,
+        effects: &mut Effects,
+    ) {
         let Some(progress) = self.progress_mut(from) else { return };
-        // `answered` is one past the highest answered request, so that 0 can stand for none.
-        progress.answered = progress.answered.max(number + 1);
+        progress.record_answer(number);
         self.finish_round(effects);
     }
 

@@ -126,7 +126,7 @@ impl Node {
 fn best_target(node: &Node, leader: &Leader) -> Option<ServerId> {
     let can_take_over = |peer: &ServerId| {
         let progress = &leader.progress[peer.get()];
-        !progress.is_silent() && progress.recovering.is_none()
+        !progress.is_silent() && !progress.is_recovering()
     };
 
     // A server that crashed while the group was idle has the whole log and does not count as

@@ -7,13 +7,12 @@
 //!   the maximum election timeout.
 //! - A follower that has lost its disk is *recovering* until it has the log again, and counts
 //!   towards no majority in the meantime.
-//!
-//! Replies can be reordered, so each comes with the sequence `number` of its request.
 
-use crate::consensus::progress::Progress;
+use crate::consensus::event::RequestNumber;
+use crate::consensus::progress::{Progress, RecoveryReport};
 use crate::consensus::read::Reads;
 use crate::consensus::transfer::Transfer;
-use crate::consensus::{Config, Members, Node, Role};
+use crate::consensus::{Config, Members, Node, Role, Servers};
 use crate::timing::Time;
 use crate::types::{Index, ServerId};
 
@@ -32,8 +31,8 @@ pub(in crate::consensus) struct Leader {
     /// than the time at which the leader would have to step down.
     pub(super) quorum_check_at: Time,
     /// Until this time, a leader that has committed nothing in its term does not step down for lack
-    /// of replies. Zero unless disks may be slow. A new leader does not know which entries its
-    /// followers have saved, so each reply may have to wait for a save.
+    /// of replies. It does not know which entries its followers have saved, so each reply may have
+    /// to wait for a slow disk. With fast disks, the time has already passed at the election.
     pub(super) awaits_first_saves_until: Time,
     /// The reads that wait for a majority to confirm this leader.
     pub(in crate::consensus) reads: Reads,
@@ -66,7 +65,11 @@ impl Leader {
         last: Index,
         now: Time,
     ) {
-        let followers = members.all().without(config.id);
+        self.set_followers(members.all().without(config.id), last, now);
+        self.quorum_check_at = self.quorum_lost_at(config, members);
+    }
+
+    fn set_followers(&mut self, followers: Servers, last: Index, now: Time) {
         let needed_slots = followers.iter().last().map_or(0, |id| id.get() + 1);
         if self.progress.len() < needed_slots {
             self.progress.resize(needed_slots, Progress::new(last, now));
@@ -80,8 +83,6 @@ impl Leader {
                 progress.follows = follows;
             }
         }
-
-        self.quorum_check_at = self.quorum_lost_at(config, members);
     }
 
     /// The earliest time at which this leader has something to do.
@@ -114,7 +115,7 @@ impl Leader {
 
     /// Whether a follower has replied at `time` or later. A recovering one does not count.
     fn has_heard_since(&self, id: ServerId, time: Time) -> bool {
-        self.follower(id).is_some_and(|peer| peer.recovering.is_none() && peer.heard >= time)
+        self.follower(id).is_some_and(|peer| !peer.is_recovering() && peer.heard >= time)
     }
 
     /// Applies `shift` to every point in time except those of reads, for the model checker.
@@ -122,9 +123,7 @@ impl Leader {
         shift(&mut self.spread_at);
         shift(&mut self.pipeline_at);
         shift(&mut self.quorum_check_at);
-        if self.awaits_first_saves_until != Time::ZERO {
-            shift(&mut self.awaits_first_saves_until);
-        }
+        shift(&mut self.awaits_first_saves_until);
         for progress in &mut self.progress {
             progress.shift_times(&shift);
         }
@@ -136,48 +135,40 @@ impl Leader {
 }
 
 impl Node {
-    /// Records that a server has answered request `number` in this term. So it is connected and
-    /// accepts this leader.
-    pub(in crate::consensus) fn note_contact(&mut self, from: ServerId, number: u64) {
+    /// Records that a server has answered `request` in this term. So it is connected and accepts
+    /// this leader.
+    pub(in crate::consensus) fn note_contact(&mut self, from: ServerId, request: RequestNumber) {
         let now = self.now;
         if let Some(progress) = self.progress_mut(from) {
-            progress.answered_at(number, now);
+            progress.answered_at(request, now);
         }
     }
 
-    /// Records whether the sender of the answer to request `number` is recovering from the loss of
-    /// its disk. Returns whether the answer counts. An answer from before the loss does not.
-    ///
-    /// `nonce` is the number with which a recovering server marks its answers, or else `None`.
+    /// Acts on the `nonce` in the reply to `request`, which only a recovering server sends. Returns
+    /// whether the rest of the reply is still valid. One from before the loss of the disk is not.
     pub(in crate::consensus) fn note_recovering(
         &mut self,
         from: ServerId,
-        number: u64,
+        request: RequestNumber,
         nonce: Option<u64>,
     ) -> bool {
-        let Node { next_number, now, .. } = *self;
-        let Some(progress) = self.progress_mut(from) else { return false };
-        let predates_disk_loss = number < progress.valid_from;
-        if predates_disk_loss {
-            return false;
-        }
-        if progress.recovering == nonce {
-            return true;
-        }
+        let Role::Leader(leader) = &mut self.role else { return false };
+        let Some(progress) = leader.follower_mut(from) else { return false };
 
-        // The answer reports a change, which is outdated if a later request has been answered.
-        if number < progress.answered {
-            return false;
+        let report = progress.recovery_report(request, nonce);
+        match report {
+            RecoveryReport::Outdated | RecoveryReport::Unchanged => {}
+            RecoveryReport::Began { nonce } => {
+                progress.recovering = Some(nonce);
+                progress.start_over(self.next_number, self.now);
+            }
+            RecoveryReport::Ended => {
+                // The follower's entries count towards a majority again.
+                progress.recovering = None;
+                self.advance_commit();
+            }
         }
-        progress.recovering = nonce;
-        if nonce.is_some() {
-            // The follower has lost its disk, and with it everything that it had acknowledged.
-            progress.start_over(next_number, now);
-        } else {
-            // The follower has recovered, so its entries count towards a majority again.
-            self.advance_commit();
-        }
-        true
+        report != RecoveryReport::Outdated
     }
 
     /// The progress of a follower. `None` if this server does not lead, or `peer` is no follower.

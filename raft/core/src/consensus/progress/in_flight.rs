@@ -17,6 +17,7 @@
 //! hope that they will arrive. Giving up on the request moves `next` back.
 
 use super::{Progress, SMALL_BYTES};
+use crate::consensus::event::RequestNumber;
 use crate::timing::{Time, Timing};
 use crate::types::{Index, LogPosition};
 
@@ -30,7 +31,7 @@ const BYTES_PER_TICK: usize = 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::consensus) struct InFlight {
     /// The sequence number of the request, by which the leader recognizes its reply.
-    pub(in crate::consensus) number: u64,
+    pub(in crate::consensus) number: RequestNumber,
     pub(in crate::consensus) sent_at: Time,
     /// The value of `next` before the request was sent. Used again if the request is lost.
     pub(in crate::consensus) resume: Index,
@@ -82,7 +83,7 @@ impl Progress {
     }
 
     /// Records that request `number` was not stored, for example because the disk is full.
-    pub(super) fn note_dropped(&mut self, number: u64, now: Time) {
+    pub(super) fn note_dropped(&mut self, number: RequestNumber, now: Time) {
         if let Some(sent) = self.in_flight.iter_mut().find(|sent| sent.request.number == number) {
             sent.dropped_after = Some(now.since(sent.request.sent_at));
         }
@@ -90,7 +91,7 @@ impl Progress {
 
     /// Abandons request `number` and all later ones, so that their entries will be resent. Returns
     /// whether the request was in flight.
-    pub(in crate::consensus) fn give_up(&mut self, number: u64) -> bool {
+    pub(in crate::consensus) fn give_up(&mut self, number: RequestNumber) -> bool {
         let Some(slot) = self.in_flight.iter().position(|sent| sent.request.number == number)
         else {
             return false;

@@ -5,6 +5,7 @@
 //! however, every request may time out before its reply arrives. The leader would then never learn
 //! that its timeout is too short, so it remembers one such *overdue* request and measures that too.
 
+use crate::consensus::event::RequestNumber;
 use crate::timing::{Time, Timing};
 
 /// A new sample makes up one part in this many of the smoothed round-trip time, as in TCP.
@@ -15,13 +16,13 @@ const ROUND_TRIP_SMOOTHING: u64 = 8;
 pub(super) struct RoundTrip {
     smoothed_ticks: u64,
     /// The first request with entries that has timed out since the follower last made progress.
-    pub(super) overdue: Option<OverdueRequest>,
+    overdue: Option<OverdueRequest>,
 }
 
 /// A request that has timed out, but may still be answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct OverdueRequest {
-    pub(super) number: u64,
+    pub(super) number: RequestNumber,
     pub(super) sent_at: Time,
 }
 
@@ -37,6 +38,25 @@ impl RoundTrip {
             0 => ticks,
             average => ((ROUND_TRIP_SMOOTHING - 1) * average + ticks) / ROUND_TRIP_SMOOTHING,
         };
+    }
+
+    /// Remembers a request that has timed out, unless an earlier one is still being measured.
+    pub(super) fn remember_overdue(&mut self, request: OverdueRequest) {
+        self.overdue.get_or_insert(request);
+    }
+
+    /// Removes and returns the overdue request, if it has this number.
+    pub(super) fn take_overdue(&mut self, number: RequestNumber) -> Option<OverdueRequest> {
+        self.overdue.take_if(|overdue| overdue.number == number)
+    }
+
+    pub(super) fn forget_overdue(&mut self) {
+        self.overdue = None;
+    }
+
+    /// Lets the model checker normalize the request's number and time.
+    pub(super) fn overdue_mut(&mut self) -> Option<&mut OverdueRequest> {
+        self.overdue.as_mut()
     }
 
     /// Forgets the overdue request after the maximum election timeout. No leader could stay in

@@ -17,6 +17,7 @@
 use super::Progress;
 use super::in_flight::{InFlight, MeasuredRequest};
 use super::round_trip::OverdueRequest;
+use crate::consensus::event::RequestNumber;
 use crate::timing::{Time, Timing};
 
 /// A timeout is doubled at most this often, which keeps the shift from overflowing.
@@ -32,13 +33,13 @@ const DROPPED_SNAPSHOT_FACTOR: u64 = 10;
 impl Progress {
     /// Records that the request with this sequence number was answered at `now`. Any reply shows
     /// that the follower is no longer silent.
-    pub(in crate::consensus) fn answered_at(&mut self, number: u64, now: Time) {
+    pub(in crate::consensus) fn answered_at(&mut self, number: RequestNumber, now: Time) {
         self.heard = now;
         self.failures = 0;
         self.has_timed_out = false;
 
         // The round trip can be measured only if the leader still knows when it sent the request.
-        let overdue = self.round_trip.overdue.take_if(|overdue| overdue.number == number);
+        let overdue = self.round_trip.take_overdue(number);
         if let Some(sent) = self.in_flight.iter().find(|sent| sent.request.number == number) {
             self.round_trip.add_sample(now.since(sent.request.sent_at));
         } else if let Some(overdue) = overdue {
@@ -61,8 +62,8 @@ impl Progress {
         self.timeouts = self.timeouts.saturating_add(1);
 
         // The reply may merely be late, in which case it shows how long a round trip really takes.
-        if !is_snapshot && self.round_trip.overdue.is_none() {
-            self.round_trip.overdue = Some(OverdueRequest { number, sent_at });
+        if !is_snapshot {
+            self.round_trip.remember_overdue(OverdueRequest { number, sent_at });
         }
     }
 

@@ -31,6 +31,7 @@
 //! finishing, which makes the leader repeat this exchange.
 
 use super::{Recovery, Refill};
+use crate::consensus::event::RequestNumber;
 use crate::consensus::{Effects, Leader, Node, Role};
 use crate::marks::cover;
 use crate::timing::Rng;
@@ -83,7 +84,12 @@ pub(super) fn draw_nonce(node: &Node, rng: &mut dyn Rng) -> u64 {
 
 /// Condition 2: whether enough servers other than the recovering `peer` have answered a request
 /// with the sequence number `first_request` or a later one.
-fn others_confirm_leader(node: &Node, leader: &Leader, peer: ServerId, first_request: u64) -> bool {
+fn others_confirm_leader(
+    node: &Node,
+    leader: &Leader,
+    peer: ServerId,
+    first_request: RequestNumber,
+) -> bool {
     let members_are_committed = node.durable.members().changed_at() <= node.commit;
     let has_answered = |id| match leader.follower(id) {
         Some(other) => id != peer && other.has_answered(first_request),
