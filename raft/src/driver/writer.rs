@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use labrt::{Write, WriteError};
 use log::error;
 
-use super::saving::{Batch, HeldMessages, HeldStep};
+use super::saving::{Batch, HeldMessages, HeldStep, SaveNumber};
 use super::shared::{Shared, State};
 use crate::consensus::Event;
 
@@ -22,7 +22,7 @@ impl Shared {
     /// Writes one batch after another, until the server is killed.
     pub(super) fn run_writer(self: &Arc<Shared>) {
         let mut state = self.state.lock();
-        while !state.killed {
+        while !state.is_stopped {
             let Some(Batch { writes, last_save }) = state.save_queue.take_batch() else {
                 self.wake_writer.wait(&mut state);
                 continue;
@@ -32,7 +32,7 @@ impl Shared {
             let result = self.write_all(writes);
             state = self.state.lock();
 
-            if !state.killed {
+            if !state.is_stopped {
                 match result {
                     Ok(()) => self.complete_batch(&mut state, last_save),
                     Err(error) => self.stop_after_failed_write(&mut state, error),
@@ -51,14 +51,14 @@ impl Shared {
     }
 
     /// Lets everything continue that has waited for save `number`, which is now durable.
-    fn complete_batch(self: &Arc<Shared>, state: &mut State, number: u64) {
+    fn complete_batch(self: &Arc<Shared>, state: &mut State, number: SaveNumber) {
         self.snapshot_saved.notify_all();
         let had_snapshot = state.save_queue.has_unsaved_snapshot();
         let released = state.save_queue.finish_batch(number);
         if had_snapshot {
             // A snapshot on the disk need not stay in memory. Dropping its data under the lock is
             // cheap, because the service still shares it.
-            drop(self.release_snapshot(state));
+            drop(self.evict_saved_snapshot(state));
         }
         self.unsaved_log_bytes.store(state.save_queue.log_bytes(), Ordering::Relaxed);
 
@@ -72,10 +72,10 @@ impl Shared {
     /// Sends the messages of one step, after a test's observers have had a look at the disk.
     fn send_held(self: &Arc<Shared>, state: &mut State, step: HeldStep) {
         if let Some(view) = &step.view {
-            state.observers.report_release(view, step.acknowledged, &self.persister);
+            state.observers.report_release(view, step.messages.acknowledged(), &self.persister);
         }
         match step.messages {
-            HeldMessages::Reply(respond) => respond(),
+            HeldMessages::Reply { respond, .. } => respond(),
             HeldMessages::Requests(requests) => {
                 for request in requests {
                     self.send(state, request);

@@ -9,7 +9,7 @@ use log::error;
 
 use crate::consensus::Node;
 use crate::driver::Raft;
-use crate::driver::shared::State;
+use crate::driver::shared::{Shared, State};
 use crate::messages::Request;
 use crate::types::{Index, LogPosition};
 
@@ -22,22 +22,22 @@ pub(in crate::driver) struct ContradictionCheck {
     found: Option<Index>,
 }
 
-impl State {
-    /// Checks whether a request from a current leader contradicts a committed entry. If so, records
-    /// the entry's index and returns `true`, and the caller must stop the server.
+impl Shared {
+    /// Stops the server if the check is on and a current leader's request contradicts a committed
+    /// entry. Call this before the core sees the request.
     #[inline]
-    pub(in crate::driver) fn detect_contradiction(&mut self, request: &Request) -> bool {
-        let Some(known_committed) = self.contradiction_check.known_committed else { return false };
-        if self.killed || request.term() < self.node.term() {
-            return false;
+    pub(in crate::driver) fn stop_if_contradicted(&self, state: &mut State, request: &Request) {
+        let Some(known_committed) = state.contradiction_check.known_committed else { return };
+        if state.is_stopped || request.term() < state.node.term() {
+            return;
         }
 
-        let committed = self.node.commit().max(known_committed);
-        let Some(index) = first_conflict(&self.node, request, committed) else { return false };
+        let committed = state.node.commit().max(known_committed);
+        let Some(index) = first_conflict(&state.node, request, committed) else { return };
 
         error!(target: "raft", "this server stops: a leader contradicts committed entry {index}");
-        self.contradiction_check.found = Some(index);
-        true
+        state.contradiction_check.found = Some(index);
+        self.stop(state);
     }
 }
 

@@ -61,10 +61,9 @@ impl State {
             .unwrap_or_else(|| membership.directory.first.clone())
     }
 
-    /// Replaces the client ends if the last step has changed the membership, and returns whether
-    /// it has.
-    pub(in crate::driver) fn reconnect_if_members_changed(&mut self) -> bool {
-        let Some(membership) = &mut self.dynamic_membership else { return false };
+    /// Whether the membership has changed since the client ends were created.
+    pub(in crate::driver) fn has_outdated_peers(&self) -> bool {
+        let Some(membership) = &self.dynamic_membership else { return false };
 
         // This runs after every step, so it compares pointers instead of decoding the entries.
         let latest_entry = latest_members_entry(&self.node);
@@ -73,18 +72,19 @@ impl State {
             (None, None) => true,
             _ => false,
         };
-        if is_unchanged {
-            return false;
-        }
+        !is_unchanged
+    }
 
-        membership.connected_entry = latest_entry.cloned();
-        self.connect();
-        true
+    /// Replaces the client ends after a change of the membership.
+    pub(in crate::driver) fn reconnect_to_members(&mut self) {
+        let Some(membership) = &mut self.dynamic_membership else { return };
+        membership.connected_entry = latest_members_entry(&self.node).cloned();
+        self.connect_to_members();
     }
 
     /// Asks the directory for client ends, and keeps those of the current members. Does nothing if
     /// the members are fixed.
-    pub(in crate::driver) fn connect(&mut self) {
+    pub(in crate::driver) fn connect_to_members(&mut self) {
         let Some(membership) = &self.dynamic_membership else { return };
         let members = self.members();
 

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use crate::driver::Raft;
+use crate::driver::shared::DiskSpace;
 
 impl Raft {
     /// Whether a snapshot is still being written to disk. The log is not compacted until that
@@ -15,7 +16,7 @@ impl Raft {
     /// free disk space.
     pub fn lacks_room(&self) -> bool {
         let state = self.shared.state.lock();
-        state.lacks_room && !state.node.is_leader()
+        state.space_for_requests == DiskSpace::Lacking && !state.node.is_leader()
     }
 
     /// Lets the group elect and keep a leader although a write to a disk takes up to a second.

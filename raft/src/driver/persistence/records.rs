@@ -89,20 +89,21 @@ impl RecordChain {
 
     // ---- writing ----
 
-    /// Builds the writes of a save, in order: first the snapshot, then header and log together.
-    pub(in crate::driver) fn build_writes(
+    /// Advances the chain past a save, and returns the writes that do the same to the disk, in
+    /// order: first the snapshot, then header and log together.
+    pub(in crate::driver) fn apply_save(
         &mut self,
         node: &Node,
         save: Save,
     ) -> impl Iterator<Item = Write> + use<> {
         let snapshot = if save.snapshot { node.snapshot().map(snapshot_write) } else { None };
-        let header_and_log = self.build_header_and_log(node, save);
+        let header_and_log = self.apply_to_header_and_log(node, save);
         let writes = [snapshot, header_and_log];
         writes.into_iter().flatten()
     }
 
-    /// Builds the write that updates header and log, or returns `None` if neither has changed.
-    fn build_header_and_log(&mut self, node: &Node, save: Save) -> Option<Write> {
+    /// Returns the write that updates header and log, or `None` if neither has changed.
+    fn apply_to_header_and_log(&mut self, node: &Node, save: Save) -> Option<Write> {
         if !save.header && save.log.is_none() {
             return None;
         }
@@ -117,7 +118,11 @@ impl RecordChain {
         // A log that is truncated below the old header's promise would look corrupt.
         let last_kept = node.base().index + self.checksums.len();
         if save.header || self.must_write_owner || last_kept < self.promised {
-            write.header = Some(self.build_header(node, last_kept).to_bytes());
+            // Promise only entries that are kept and already durable, because a power cut may lose
+            // those that are written together with the header.
+            self.promised = last_kept.min(node.durable_last()).max(node.base().index);
+            self.must_write_owner = false;
+            write.header = Some(self.header_for(node).to_bytes());
         }
 
         if let Some(log) = save.log {
@@ -138,11 +143,7 @@ impl RecordChain {
         }
     }
 
-    /// Builds the next header. It promises only entries that are kept and already durable, because
-    /// a power cut may lose those that are written together with it.
-    fn build_header(&mut self, node: &Node, last_kept: Index) -> SavedHeader {
-        self.promised = last_kept.min(node.durable_last()).max(node.base().index);
-        self.must_write_owner = false;
+    fn header_for(&self, node: &Node) -> SavedHeader {
         SavedHeader {
             term: node.term(),
             voted_for: node.voted_for(),
