@@ -51,7 +51,7 @@ pub enum Event {
     },
     /// The save with this number (`Effects::save_number`) and all earlier ones are on the disk.
     /// Used only with [`Config::delayed_saves`](super::Config::delayed_saves).
-    Saved { number: SaveNumber },
+    Saved { number: u64 },
     /// The service has taken a snapshot of its state after the entry at `index` (§7). Ignored if
     /// the service has not received that entry, or if a snapshot already includes it.
     SnapshotTaken {
