@@ -23,7 +23,7 @@ impl Compaction {
 
     /// Records that a command of `bytes` was executed, and that the machine has dropped `freed`
     /// bytes of state.
-    pub(crate) fn executed(&mut self, bytes: usize, freed: usize) {
+    pub(crate) fn record_execution(&mut self, bytes: usize, freed: usize) {
         self.reclaimable += bytes;
         self.freed += freed;
     }
@@ -49,7 +49,7 @@ impl Compaction {
         raft_state >= limit - limit / 10 && self.reclaimable >= raft_state / 8
     }
 
-    /// Records that a snapshot was taken or installed.
+    /// Starts counting anew, after a snapshot was taken or installed.
     pub(crate) fn done(&mut self) {
         self.reclaimable = 0;
         self.freed = 0;

@@ -179,7 +179,7 @@ impl<M: StateMachine> Rsm<M> {
                 // The index may reveal that this caller or another has lost its entry. Their
                 // callbacks must run without the lock.
                 let mut pending = shared.pending.lock();
-                let ended = pending.placed(id, proposed.index, proposed.term);
+                let ended = pending.record_position(id, proposed.index, proposed.term);
                 drop(pending);
                 ended.call();
             }

@@ -4,7 +4,6 @@
 //! If a later build passed a different initial state, the same log would lead to a different state.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use raft::Index;
 
@@ -39,7 +38,7 @@ pub(super) fn maybe_request_snapshot<M: StateMachine>(shared: &Arc<Shared<M>>) {
     let has_snapshot = shared.raft.inspect(|node| node.base().index) > Index::ZERO;
     let rsm = Rsm { shared: Arc::clone(shared), raft: shared.raft.clone() };
     if !has_snapshot && approve(&rsm) {
-        shared.hooks.read_back.is_initial.store(true, Ordering::Relaxed);
+        shared.hooks.read_back.expect_initial_state();
         rsm.take_snapshot();
     }
 }

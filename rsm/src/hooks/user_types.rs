@@ -14,36 +14,37 @@ type TypeCheck = fn() -> Result<Coverage, Flaw>;
 /// the wrapper is looked for again in these, so that the message names a type that the user knows.
 pub struct UserTypes {
     /// The name of the machine's type.
-    pub(super) machine: &'static str,
-    request: TypeCheck,
+    pub(super) machine_name: &'static str,
+    check_request: TypeCheck,
     /// Set if the first stored value is the table of sessions, which holds replies.
-    reply: Option<TypeCheck>,
+    check_reply: Option<TypeCheck>,
 }
 
 impl UserTypes {
     /// The types of a machine without a wrapper.
     pub(crate) fn of<M: StateMachine>() -> UserTypes {
-        let request = labgob::check_type::<M::Request>;
-        UserTypes { machine: type_name::<M>(), request, reply: None }
+        let check_request = labgob::check_type::<M::Request>;
+        UserTypes { machine_name: type_name::<M>(), check_request, check_reply: None }
     }
 
     /// The types of a machine that is wrapped in sessions.
     pub(crate) fn of_service<M: Service>() -> UserTypes {
-        UserTypes { reply: Some(labgob::check_type::<M::Reply>), ..UserTypes::of::<M>() }
+        UserTypes { check_reply: Some(labgob::check_type::<M::Reply>), ..UserTypes::of::<M>() }
     }
 
     /// Checks the requests of `M`, which is the machine with all its wrappers.
     pub(super) fn check_requests<M: StateMachine>(&self) -> Result<Coverage, Flaw> {
-        labgob::check_type::<M::Request>().map_err(|flaw| prefer_inner_flaw(self.request, flaw))
+        labgob::check_type::<M::Request>()
+            .map_err(|flaw| prefer_inner_flaw(self.check_request, flaw))
     }
 
-    /// Checks the types of all stored values, and returns whether they were covered completely.
-    pub(super) fn check_state(&self, machine: &impl StateMachine) -> Result<bool, Flaw> {
+    /// Checks the types of all stored values.
+    pub(super) fn check_state(&self, machine: &impl StateMachine) -> Result<Coverage, Flaw> {
         let mut is_complete = true;
         for (position, value) in machine.stored_values().into_iter().enumerate() {
             is_complete &= self.check_stored(position, value)? == Coverage::Complete;
         }
-        Ok(is_complete)
+        Ok(if is_complete { Coverage::Complete } else { Coverage::Partial })
     }
 
     /// Checks the type of the stored value at `position`.
@@ -52,7 +53,7 @@ impl UserTypes {
         position: usize,
         value: &dyn RoundTrip,
     ) -> Result<Coverage, Flaw> {
-        value.check_type().map_err(|flaw| match self.reply {
+        value.check_type().map_err(|flaw| match self.check_reply {
             Some(check_reply) if position == 0 => prefer_inner_flaw(check_reply, flaw),
             _ => flaw,
         })

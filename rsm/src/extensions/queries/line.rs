@@ -19,7 +19,7 @@ use labrt::Instant;
 use raft::Index;
 
 use super::panics::run_query;
-use super::{Ask, HOLD_TIME, Queries, QueryReply};
+use super::{Ask, HOLD_TIME, Queries, QueryReply, Wait};
 use crate::Rsm;
 use crate::exactly_once::handlers::Hosts;
 use crate::exactly_once::{Answer, ExactlyOnce};
@@ -33,44 +33,63 @@ pub(super) struct Waiter<M: Queries> {
     pub(super) caller: Responder<Ask<M>>,
     session: SessionId,
     /// When the call is returned without an answer.
-    until: Instant,
+    expires_at: Instant,
     /// Whether the client's own deadline is later, so that it will renew the call.
     will_renew: bool,
-    /// Its position in the line. Lower tickets are woken first. [`Line::push`] assigns it.
-    ticket: u64,
 }
 
 impl<M: Queries> Waiter<M> {
-    pub(super) fn new(
-        caller: Responder<Ask<M>>,
-        session: SessionId,
-        until: Instant,
-        will_renew: bool,
-    ) -> Waiter<M> {
-        Waiter { caller, session, until, will_renew, ticket: 0 }
+    pub(super) fn new(caller: Responder<Ask<M>>, wait: Wait, arrived_at: Instant) -> Waiter<M> {
+        Waiter {
+            caller,
+            session: wait.session,
+            expires_at: arrived_at + wait.left.min(HOLD_TIME),
+            will_renew: wait.left > HOLD_TIME,
+        }
     }
+}
+
+/// Lower tickets are woken first.
+type Ticket = u64;
+
+/// A waiter that has joined a line.
+struct Queued<M: Queries> {
+    ticket: Ticket,
+    waiter: Waiter<M>,
 }
 
 /// The queue of waiters for one query, in the order of their tickets.
 pub(super) struct Line<M: Queries> {
     query: M::Query,
-    waiters: VecDeque<Waiter<M>>,
-    last_ticket: u64,
+    waiters: VecDeque<Queued<M>>,
+    last_ticket: Ticket,
     /// The tickets of clients that are renewing their calls, each with the time at which its call
     /// returned. A ticket is kept only for [`HOLD_TIME`], so there are never more of them than
     /// there were waiters. For the first [`CLAIM_TIME`], no later waiter overtakes its holder.
     renewing: BTreeMap<Reservation, Instant>,
     claims: Vec<Claim>,
-    /// The index of the last executed entry at the time when the query last ran. `None` if the
-    /// query must run again even without a new entry.
-    checked_at: Option<Index>,
+    next_run: NextRun,
+}
+
+/// When the query of a line must run again.
+#[derive(PartialEq, Eq)]
+enum NextRun {
+    Now,
+    /// Once the machine has executed a later entry than this one.
+    After(Index),
+}
+
+/// The answer to a query, and how many waiters at the front of the line get it.
+struct WakeUp<A> {
+    answer: A,
+    count: usize,
 }
 
 /// The place of a client that is renewing its call. The order of the fields sorts these by session.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Reservation {
     session: SessionId,
-    ticket: u64,
+    ticket: Ticket,
 }
 
 /// A client that was woken, and whose request is expected.
@@ -78,18 +97,18 @@ struct Claim {
     session: SessionId,
     /// The number of the session's last request at that time.
     last_request: u64,
-    until: Instant,
+    expires_at: Instant,
 }
 
 /// Waiters that have been removed from their queue, with the answer to send them.
 pub(super) struct Released<M: Queries> {
-    waiters: Vec<Waiter<M>>,
+    waiters: Vec<Queued<M>>,
     answer: QueryReply<M>,
 }
 
 impl<M: Queries> Released<M> {
     pub(super) fn respond(self) {
-        for waiter in self.waiters {
+        for Queued { waiter, .. } in self.waiters {
             waiter.caller.respond(&self.answer);
         }
     }
@@ -103,7 +122,7 @@ impl<M: Queries> Line<M> {
             last_ticket: 0,
             renewing: BTreeMap::new(),
             claims: Vec::new(),
-            checked_at: None,
+            next_run: NextRun::Now,
         }
     }
 
@@ -117,29 +136,29 @@ impl<M: Queries> Line<M> {
     }
 
     /// Adds a waiter at the end of the line, or in its old place if it renews a call.
-    pub(super) fn push(&mut self, mut waiter: Waiter<M>) {
+    pub(super) fn push(&mut self, waiter: Waiter<M>) {
         // A client that waits again has given up its claim.
         self.claims.retain(|claim| claim.session != waiter.session);
 
         self.last_ticket += 1;
-        waiter.ticket = self.take_reserved_ticket(waiter.session).unwrap_or(self.last_ticket);
+        let ticket = self.take_reserved_ticket(waiter.session).unwrap_or(self.last_ticket);
 
-        let place = self.waiters.partition_point(|other| other.ticket < waiter.ticket);
-        self.waiters.insert(place, waiter);
-        self.checked_at = None;
+        let place = self.waiters.partition_point(|other| other.ticket < ticket);
+        self.waiters.insert(place, Queued { ticket, waiter });
+        self.next_run = NextRun::Now;
     }
 
     /// Removes and returns the lowest ticket that is kept for this session, if any.
-    fn take_reserved_ticket(&mut self, session: SessionId) -> Option<u64> {
+    fn take_reserved_ticket(&mut self, session: SessionId) -> Option<Ticket> {
         let lowest = Reservation { session, ticket: 0 };
-        let highest = Reservation { session, ticket: u64::MAX };
+        let highest = Reservation { session, ticket: Ticket::MAX };
         let (reservation, _) = self.renewing.extract_if(lowest..=highest, |_, _| true).next()?;
         Some(reservation.ticket)
     }
 
     /// Moves calls to `released` if they have an answer or have timed out, or if this server is no
     /// longer the leader. `applied` is the index of the last executed entry.
-    pub(super) fn release<H: Hosts<Service = M>>(
+    pub(super) fn release_due<H: Hosts<Service = M>>(
         &mut self,
         rsm: &Rsm<H>,
         applied: Index,
@@ -152,16 +171,16 @@ impl<M: Queries> Line<M> {
         }
 
         let now = labrt::now();
-        self.waiters.retain(|waiter| waiter.caller.is_connected());
+        self.waiters.retain(|queued| queued.waiter.caller.is_connected());
         self.renewing.retain(|_, returned_at| now < *returned_at + HOLD_TIME);
 
         // A claim can expire without a new entry, and the next waiter must then be woken.
-        let needs_check = self.checked_at.replace(applied) != Some(applied);
-        if needs_check || !self.claims.is_empty() {
+        if self.next_run != NextRun::After(applied) || !self.claims.is_empty() {
+            self.next_run = NextRun::After(applied);
             released.extend(self.release_answered(rsm, now));
         }
 
-        if self.waiters.iter().any(|waiter| waiter.until <= now) {
+        if self.waiters.iter().any(|queued| queued.waiter.expires_at <= now) {
             released.push(self.release_expired(now));
         }
     }
@@ -173,7 +192,7 @@ impl<M: Queries> Line<M> {
         now: Instant,
     ) -> Option<Released<M>> {
         match rsm.with_machine(|state| run_query(|| self.query_and_claim(state.hosted(), now))) {
-            Ok(Some((answer, count))) => {
+            Ok(Some(WakeUp { answer, count })) => {
                 let waiters = self.waiters.drain(..count).collect();
                 Some(Released { waiters, answer: Answer::Done(Some(answer)) })
             }
@@ -192,27 +211,29 @@ impl<M: Queries> Line<M> {
     /// Removes the calls whose time is up, and keeps the tickets of those that will be renewed.
     fn release_expired(&mut self, now: Instant) -> Released<M> {
         let (expired, remaining): (VecDeque<_>, _) =
-            self.waiters.drain(..).partition(|waiter| waiter.until <= now);
+            self.waiters.drain(..).partition(|queued| queued.waiter.expires_at <= now);
         self.waiters = remaining;
 
-        for waiter in expired.iter().filter(|waiter| waiter.will_renew) {
-            self.renewing
-                .insert(Reservation { session: waiter.session, ticket: waiter.ticket }, now);
+        for Queued { ticket, waiter } in &expired {
+            if waiter.will_renew {
+                self.renewing.insert(Reservation { session: waiter.session, ticket: *ticket }, now);
+            }
         }
         Released { waiters: expired.into(), answer: Answer::Done(None) }
     }
 
-    /// Runs the query. Returns its answer, and how many waiters at the front of the line get it.
+    /// Runs the query, and decides which waiters to wake if it has an answer.
     /// If clients compete for the answer, each of those waiters gets a claim.
     fn query_and_claim(
         &mut self,
         state: &ExactlyOnce<M>,
         now: Instant,
-    ) -> Option<(M::Answer, usize)> {
+    ) -> Option<WakeUp<M::Answer>> {
         // A claim ends when it expires, or when its client's next request has been executed.
         let last_request = |session| state.sessions().last_number(session);
-        self.claims
-            .retain(|claim| now < claim.until && last_request(claim.session) == claim.last_request);
+        self.claims.retain(|claim| {
+            now < claim.expires_at && last_request(claim.session) == claim.last_request
+        });
 
         let answer = state.machine().query(&self.query)?;
         let max_woken = M::waiters_to_wake(&self.query, &answer);
@@ -221,18 +242,19 @@ impl<M: Queries> Line<M> {
         if count < unclaimed.min(self.waiters.len()) {
             // A waiter is held back for a client that may never renew its call, so run the query
             // again even without a new entry.
-            self.checked_at = None;
+            self.next_run = NextRun::Now;
         }
 
         let clients_compete = max_woken != usize::MAX;
         if clients_compete {
-            self.claims.extend(self.waiters.range(..count).map(|&Waiter { session, .. }| Claim {
+            let woken = self.waiters.range(..count).map(|queued| queued.waiter.session);
+            self.claims.extend(woken.map(|session| Claim {
                 session,
                 last_request: last_request(session),
-                until: now + CLAIM_TIME,
+                expires_at: now + CLAIM_TIME,
             }));
         }
-        Some((answer, count))
+        Some(WakeUp { answer, count })
     }
 
     /// How many of the first `places` positions in the line belong to waiters that are present. The
@@ -240,7 +262,7 @@ impl<M: Queries> Line<M> {
     ///
     /// For example, if tickets 1 and 3 are present and 2 is reserved, two places hold one waiter.
     fn waiters_among_first(&self, places: usize, now: Instant) -> usize {
-        let mut reserved: Vec<u64> = self
+        let mut reserved: Vec<Ticket> = self
             .renewing
             .iter()
             .filter(|&(_, &returned_at)| now < returned_at + CLAIM_TIME)

@@ -195,11 +195,9 @@ fn hold_until_answered<H: Hosts<Service = M>, M: Queries>(
     wait: Wait,
     caller: Responder<Ask<M>>,
 ) {
-    let Wait { session, left: time_left } = wait;
-    let until = labrt::now() + time_left.min(HOLD_TIME);
-    let will_renew = time_left > HOLD_TIME;
+    let arrived_at = labrt::now();
     let hold = move |rsm: &Rsm<H>, caller, ()| {
-        waiters.add(rsm, query, Waiter::new(caller, session, until, will_renew));
+        waiters.add(rsm, query, Waiter::new(caller, wait, arrived_at));
     };
 
     // The task of the waiters runs the query, so this read only confirms the leadership.

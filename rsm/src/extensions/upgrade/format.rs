@@ -4,20 +4,21 @@
 //! A *release* is the version of a machine together with the definitions of its data, and an
 //! *announcement* is the log entry that activates one (see the [parent module](super)).
 //!
-//! A starting server calls [`Format::restore`], [`Format::postpone_error`] and [`Format::check`],
-//! in this order. It then calls [`Format::decode`] for each committed request, and
-//! [`Format::layout`] for each snapshot that it takes.
+//! A starting server calls [`Format::restore`], [`Format::postpone_error`] and
+//! [`Format::check_log`], in this order. It then calls [`Format::record_and_decode`] for each
+//! committed request, and [`Format::layout`] for each snapshot that it takes.
 
 use std::any::type_name;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use labgob::Fingerprint;
 use labrpc::Service;
 use raft::Command;
 
-use super::group::{Layout, Releases};
+use super::announce::Announcer;
+use super::group::Releases;
 use super::release::{Announcement, CanExecute, Incompatible};
+use super::snapshot::Layout;
 use crate::hooks::restoration::{Occasion, Restoration};
 use crate::operation::Operation;
 use crate::reader::guarded;
@@ -28,12 +29,19 @@ pub(crate) struct Format<M> {
     machine: PhantomData<fn(M)>,
     /// `None` if the machine announces no releases.
     releases: Option<Arc<Releases>>,
+    pub(super) announcer: Announcer,
+    postponed_error: labrt::Mutex<Option<RestoreError>>,
 }
 
 impl<M: StateMachine> Format<M> {
     pub(crate) fn new() -> Format<M> {
         let releases = M::ANNOUNCES.then(|| Arc::new(Releases::new::<M>()));
-        Format { machine: PhantomData, releases }
+        Format {
+            machine: PhantomData,
+            releases,
+            announcer: Announcer::default(),
+            postponed_error: labrt::Mutex::new(None),
+        }
     }
 
     /// The releases of the group, if the machine announces any. Testing the constant lets the
@@ -43,9 +51,12 @@ impl<M: StateMachine> Format<M> {
     }
 
     /// Decodes the operation in the next committed command, and records its definition.
-    pub(crate) fn decode(&self, command: &[u8]) -> Result<Operation<M::Request>, String> {
-        if let Some(releases) = self.releases().filter(|releases| !releases.is_current()) {
-            releases.group.lock().requests = Fingerprint::of_value(command);
+    pub(crate) fn record_and_decode(
+        &self,
+        command: &[u8],
+    ) -> Result<Operation<M::Request>, String> {
+        if let Some(releases) = self.releases() {
+            releases.record_request(command);
         }
         Operation::decode(command)
     }
@@ -76,41 +87,42 @@ impl<M: StateMachine> Format<M> {
     /// Whether the group's release may differ from this server's, or requests are waiting for an
     /// announcement.
     pub(crate) fn is_upgrading(&self) -> bool {
-        self.releases()
-            .is_some_and(|releases| !releases.is_current() || !releases.waiting.is_empty())
+        self.releases().is_some_and(|releases| !releases.is_current()) || self.awaits_announcement()
     }
 
     /// Whether requests are waiting for an announcement.
     pub(crate) fn awaits_announcement(&self) -> bool {
-        self.releases().is_some_and(|releases| !releases.waiting.is_empty())
+        M::ANNOUNCES && self.announcer.queue.is_occupied()
     }
 
     /// Adds the RPC method with which other members ask whether this server can execute a release.
     pub(crate) fn serve(&self, service: Service) -> Service {
         let Some(releases) = self.releases().cloned() else { return service };
         service.method::<CanExecute>(move |release| match releases.own.check(&release) {
-            Ok(()) => Ok(releases.group.lock().state_fingerprints()),
+            Ok(()) => Ok(releases.lock_group().state_fingerprints()),
             Err(Incompatible::Newer(reason) | Incompatible::Changed(reason)) => {
                 Err(format!("its build has version {}: {reason}", releases.own.version))
             }
         })
     }
 
-    /// Holds back an error from restoring the snapshot until [`check`](Format::check), because an
+    /// Holds back an error from restoring the snapshot until [`Format::check_log`], because an
     /// announcement in the log may name the type change that caused it.
     pub(crate) fn postpone_error(
         &self,
         restored: Result<(), RestoreError>,
     ) -> Result<(), RestoreError> {
-        let Some(releases) = self.releases() else { return restored };
-        releases.group.lock().snapshot_error = restored.err();
+        if !M::ANNOUNCES {
+            return restored;
+        }
+        *self.postponed_error.lock() = restored.err();
         Ok(())
     }
 
     /// Checks that this build can execute the log of a server that is about to start.
-    pub(crate) fn check(&self, log: &mut dyn Iterator<Item = &Command>) -> Result<(), String> {
+    pub(crate) fn check_log(&self, log: &mut dyn Iterator<Item = &Command>) -> Result<(), String> {
         if let Some(releases) = self.releases() {
-            let snapshot_error = releases.group.lock().snapshot_error.take();
+            let snapshot_error = self.postponed_error.lock().take();
             return releases.check_log::<M>(log, snapshot_error);
         }
 

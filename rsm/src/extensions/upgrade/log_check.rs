@@ -28,41 +28,41 @@ impl Releases {
         snapshot_error: Option<RestoreError>,
     ) -> Result<(), String> {
         let mut first_problem = snapshot_error.map(|error| Error::from(error).to_string());
-        let mut verdicts = BTreeMap::new();
+        let mut needs_decoding_cache = BTreeMap::new();
         for command in commands {
-            let Some(definition) = Fingerprint::of_value(command) else { continue };
+            let Some(fingerprint) = Fingerprint::of_value(command) else { continue };
             if Announcement::is_in(command) {
                 let release = Announcement::decode(command)?.release;
                 self.own.check(&release).map_err(|problem| problem.to_string())?;
             } else if first_problem.is_none() {
-                let needs_decoding = *verdicts
-                    .entry(definition)
-                    .or_insert_with(|| self.needs_decoding::<M>(definition));
+                let needs_decoding = *needs_decoding_cache
+                    .entry(fingerprint)
+                    .or_insert_with(|| self.needs_decoding::<M>(fingerprint));
                 if needs_decoding {
-                    first_problem = check_request::<M>(command, definition).err();
+                    first_problem = check_request::<M>(command, fingerprint).err();
                 }
             }
         }
         first_problem.map_or(Ok(()), Err)
     }
 
-    /// Whether requests with this definition must be decoded, either because each of them may be
+    /// Whether requests with this fingerprint must be decoded, either because each of them may be
     /// ambiguous, or to find out why they are unreadable.
-    fn needs_decoding<M: StateMachine>(&self, definition: Fingerprint) -> bool {
-        let is_shallow = self.own.requests.in_full(definition) != definition;
-        is_shallow || !is_readable::<M>(definition)
+    fn needs_decoding<M: StateMachine>(&self, fingerprint: Fingerprint) -> bool {
+        let is_shallow = self.own.requests.in_full(fingerprint) != fingerprint;
+        is_shallow || !is_readable::<M>(fingerprint)
     }
 }
 
-/// Whether this build can read requests that were written with `definition`.
-fn is_readable<M: StateMachine>(definition: Fingerprint) -> bool {
-    definition.is_readable_as::<Operation<M::Request>>()
+/// Whether this build can read requests that were written with `fingerprint`.
+fn is_readable<M: StateMachine>(fingerprint: Fingerprint) -> bool {
+    fingerprint.is_readable_as::<Operation<M::Request>>()
 }
 
-/// Checks that this build can read both the request in `command` and its `definition`.
-fn check_request<M: StateMachine>(command: &[u8], definition: Fingerprint) -> Result<(), String> {
+/// Checks that this build can read both the request in `command` and its `fingerprint`.
+fn check_request<M: StateMachine>(command: &[u8], fingerprint: Fingerprint) -> Result<(), String> {
     let why = match labgob::decode_with_limit::<Operation<M::Request>>(command, NO_LIMIT) {
-        Ok(_) if is_readable::<M>(definition) => return Ok(()),
+        Ok(_) if is_readable::<M>(fingerprint) => return Ok(()),
         Ok(_) => String::new(),
         Err(error) => error.to_string(),
     };

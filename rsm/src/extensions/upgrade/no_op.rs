@@ -4,11 +4,16 @@
 //! can read and that has no effect the second time: the *announcement* that activated the group's
 //! release (see the [parent module](super)) or, if there is none, the last request.
 
-use raft::Term;
-
 use super::announce::{newest_command, propose_announcement};
 use super::release::Announcement;
 use crate::{Rsm, StateMachine, SubmitError};
+
+/// When a no-op entry is wanted.
+#[derive(PartialEq, Eq)]
+enum Wanted {
+    IfTermHasNoEntry,
+    Always,
+}
 
 impl<M: StateMachine> Rsm<M> {
     /// Tries to append a no-op entry, unless the log already has an entry of this term. A new
@@ -22,7 +27,7 @@ impl<M: StateMachine> Rsm<M> {
     /// [`serve_read`](Rsm::serve_read) does.
     pub fn write_first_entry_of_term(&self) {
         if M::ANNOUNCES {
-            self.write_empty_entry_if(|term, last_term| last_term != term);
+            self.try_append_no_op(Wanted::IfTermHasNoEntry);
         }
     }
 
@@ -31,20 +36,18 @@ impl<M: StateMachine> Rsm<M> {
     #[doc(hidden)]
     pub fn write_empty_entry(&self) {
         if M::ANNOUNCES {
-            self.write_empty_entry_if(|_, _| true);
+            self.try_append_no_op(Wanted::Always);
         }
     }
 
-    /// Tries to append an entry that changes nothing, if `is_needed` returns true for the current
-    /// term and the term of the last entry.
-    fn write_empty_entry_if(&self, is_needed: fn(Term, Term) -> bool) {
+    fn try_append_no_op(&self, wanted: Wanted) {
         let raft = self.raft();
         // If the lock is held, its holder is already appending an entry, which is all we need. Do
         // not wait for it: a proposal can run the callbacks of reads, so the holder may be this
         // very task.
-        let Some(_proposing) = self.releases().proposing.try_lock() else { return };
+        let Some(_proposing) = self.announcer().proposing.try_lock() else { return };
         let (term, last) = raft.inspect(|node| (node.term(), node.last()));
-        if !is_needed(term, last.term) {
+        if wanted == Wanted::IfTermHasNoEntry && last.term == term {
             return;
         }
 

@@ -36,7 +36,7 @@ impl Releases {
     ///
     /// Returns the definitions of the state before the upgrade. The announcement carries them, so
     /// that every server can tell which fields are new, and reset those.
-    pub(super) fn prepare_announcement(
+    pub(super) fn poll_members(
         &self,
         raft: &Raft,
         previous: Option<&Release>,
@@ -47,25 +47,25 @@ impl Releases {
             return Ok(Vec::new());
         }
 
-        let mut old_state = match previous {
+        let mut old_fingerprints = match previous {
             Some(release) => release.state_fingerprints(),
-            None => self.group.lock().state_fingerprints(),
+            None => self.lock_group().state_fingerprints(),
         };
         for (id, member) in raft.other_members() {
             let not_yet = |why| SubmitError::NotYet { server: server_number(id, &member), why };
-            let member_state = match self.ask_readiness(&member, timeout) {
-                Readiness::Ready(state) => state,
+            let member_fingerprints = match self.ask_readiness(&member, timeout) {
+                Readiness::Ready(fingerprints) => fingerprints,
                 Readiness::Older(why) => return Err(not_yet(why)),
                 Readiness::Silent => return Err(not_yet("it does not answer".to_owned())),
             };
 
             // Without a previous announcement, only the members' snapshots reveal older definitions
             // of the state. The first ones that differ from this build's apply.
-            if previous.is_none() && !self.differs_from_own_state(&old_state) {
-                old_state = member_state;
+            if previous.is_none() && !self.differs_from_own_state(&old_fingerprints) {
+                old_fingerprints = member_fingerprints;
             }
         }
-        Ok(old_state)
+        Ok(old_fingerprints)
     }
 
     /// Asks a member whether it can execute this server's release. Retries for up to `timeout`.
@@ -74,7 +74,7 @@ impl Releases {
         let deadline = labrt::now() + timeout;
         loop {
             match member.call_within::<CanExecute>(ANSWER_TIMEOUT + began.elapsed(), &self.own) {
-                Ok(Ok(state)) => return Readiness::Ready(state),
+                Ok(Ok(fingerprints)) => return Readiness::Ready(fingerprints),
                 Ok(Err(why)) => return Readiness::Older(why),
                 Err(CallError::NoReply) if labrt::now() < deadline => {
                     labrt::sleep(RETRY_PAUSE);

@@ -19,7 +19,7 @@ use std::time::Duration;
 use labgob::{Fingerprint, NO_LIMIT, NewFields};
 use raft::Term;
 
-use super::announce::newest_command;
+use super::announce::{TRY_AGAIN, newest_command};
 use super::release::Announcement;
 use crate::operation::Operation;
 use crate::{Rsm, StateMachine, SubmitError, SubmitFailure};
@@ -34,6 +34,13 @@ enum Ambiguity {
     Accept,
 }
 
+/// Whether an operation can enter the log under the group's present release.
+enum Prepared {
+    /// All members can read this encoding of it.
+    Command(Vec<u8>),
+    NeedsAnnouncement,
+}
+
 impl<M: StateMachine> Rsm<M> {
     /// Like [`submit_then`](Rsm::submit_then), for a group whose release may differ from this
     /// server's. The request queues behind any that wait for an announcement, to keep their order.
@@ -43,10 +50,10 @@ impl<M: StateMachine> Rsm<M> {
         operation: Operation<M::Request>,
         then: impl FnOnce(Result<M::Reply, SubmitFailure>) + Send + 'static,
     ) {
-        if self.releases().waiting.is_empty() {
-            self.submit_or_wait(timeout, operation, then);
-        } else {
+        if self.announcer().queue.is_occupied() {
             self.wait_for_announcement(timeout, operation, then);
+        } else {
+            self.submit_or_wait(timeout, operation, then);
         }
     }
 
@@ -75,9 +82,11 @@ impl<M: StateMachine> Rsm<M> {
         operation: Operation<M::Request>,
         then: impl FnOnce(Result<M::Reply, SubmitFailure>) + Send + 'static,
     ) {
-        match self.encode_for_all(&operation, Ambiguity::Avoid) {
-            Ok(Some(command)) => self.propose_encoded(operation.id, timeout, command, then),
-            Ok(None) => self.wait_for_announcement(timeout, operation, then),
+        match self.drive_upgrade_and_encode(&operation, Ambiguity::Avoid) {
+            Ok(Prepared::Command(command)) => {
+                self.propose_encoded(operation.id, timeout, command, then)
+            }
+            Ok(Prepared::NeedsAnnouncement) => self.wait_for_announcement(timeout, operation, then),
             Err(error) => then(Err(SubmitFailure::refused(error))),
         }
     }
@@ -96,19 +105,17 @@ impl<M: StateMachine> Rsm<M> {
             Err(error) => then(Err(SubmitFailure::refused(error))),
         };
 
-        let is_first_to_wait = self.releases().waiting.add(Box::new(resume));
-        if is_first_to_wait {
-            self.spawn_upgrade_task(Rsm::announce_and_resume);
-        }
+        let start_task = || self.spawn_upgrade_task(Rsm::announce_and_resume);
+        self.announcer().queue.add(Box::new(resume), start_task);
     }
 
     /// Attempts the announcement, and passes the result to all requests that wait for it.
     fn announce_and_resume(&self) {
-        let attempt = match self.definition_of_requests() {
+        let attempt = match self.group_request_fingerprint() {
             Some(_) => self.upgrade(),
             None => self.announce_first_release(),
         };
-        self.releases().waiting.resume(&attempt);
+        self.announcer().queue.resume(&attempt);
     }
 
     /// Encodes an operation that began to wait in `term`. `attempt` is the result of the
@@ -131,52 +138,54 @@ impl<M: StateMachine> Rsm<M> {
             Err(SubmitError::NotYet { .. }) => Ambiguity::Accept,
             _ => Ambiguity::Avoid,
         };
-        match self.encode_for_all(operation, ambiguity)? {
-            Some(command) => Ok(command),
-            // If the attempt has no error to report, `WrongLeader` makes the client retry.
-            None => Err(attempt.err().unwrap_or(SubmitError::WrongLeader)),
+        match self.drive_upgrade_and_encode(operation, ambiguity)? {
+            Prepared::Command(command) => Ok(command),
+            Prepared::NeedsAnnouncement => Err(attempt.err().unwrap_or(TRY_AGAIN)),
         }
     }
 
-    /// Encodes an operation so that all members can read it. Returns `None` if that needs an
-    /// announcement first.
-    fn encode_for_all(
+    /// Starts a background upgrade if one is due, and encodes the operation for all members.
+    fn drive_upgrade_and_encode(
         &self,
         operation: &Operation<M::Request>,
         ambiguity: Ambiguity,
-    ) -> Result<Option<Vec<u8>>, SubmitError> {
-        let Some(definition) = self.definition_of_requests() else { return Ok(None) };
-        self.start_upgrade_if_no_request_will(definition);
+    ) -> Result<Prepared, SubmitError> {
+        let Some(fingerprint) = self.group_request_fingerprint() else {
+            return Ok(Prepared::NeedsAnnouncement);
+        };
+        self.start_upgrade_if_no_request_will(fingerprint);
 
         let is_ambiguous = labgob::is_ambiguous::<Operation<M::Request>>;
-        match labgob::encode_as(operation, definition, NewFields::Refuse, NO_LIMIT) {
-            Ok(command) if ambiguity == Ambiguity::Avoid && is_ambiguous(&command) => Ok(None),
-            Ok(command) => Ok(Some(command)),
+        match labgob::encode_as(operation, fingerprint, NewFields::Refuse, NO_LIMIT) {
+            Ok(command) if ambiguity == Ambiguity::Avoid && is_ambiguous(&command) => {
+                Ok(Prepared::NeedsAnnouncement)
+            }
+            Ok(command) => Ok(Prepared::Command(command)),
             // The request uses a field or a variant that the group's definition lacks.
-            Err(labgob::Error::New { .. }) => Ok(None),
+            Err(labgob::Error::New { .. }) => Ok(Prepared::NeedsAnnouncement),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Starts the upgrade in the background if the group's `definition` of requests is this
+    /// Starts the upgrade in the background if the group's fingerprint of requests is this
     /// build's, in full or shallow form. No request of a new kind can trigger it then.
-    fn start_upgrade_if_no_request_will(&self, definition: Fingerprint) {
-        if definition == self.releases().own.requests.fingerprint {
-            self.upgrade_later();
-        } else if Some(definition) == Fingerprint::shallow_of::<Operation<M::Request>>() {
+    fn start_upgrade_if_no_request_will(&self, fingerprint: Fingerprint) {
+        if fingerprint == self.releases().own.requests.fingerprint {
+            self.upgrade_in_background_if_changed();
+        } else if Some(fingerprint) == Fingerprint::shallow_of::<Operation<M::Request>>() {
             self.attempt_in_background(Rsm::upgrade);
         }
     }
 
-    /// The definition that the group uses for requests. `None` if neither the log nor a snapshot
+    /// The fingerprint that the group uses for requests. `None` if neither the log nor a snapshot
     /// reveals it.
-    fn definition_of_requests(&self) -> Option<Fingerprint> {
+    fn group_request_fingerprint(&self) -> Option<Fingerprint> {
         match newest_command(self.raft()) {
             Some(command) if Announcement::is_in(&command) => {
                 Some(Announcement::decode(&command).ok()?.release.requests.fingerprint)
             }
             Some(command) => Fingerprint::of_value(&command),
-            None => self.releases().group.lock().requests,
+            None => self.releases().lock_group().request_fingerprint(),
         }
     }
 }

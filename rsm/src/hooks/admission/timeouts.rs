@@ -55,7 +55,10 @@ impl<M: StateMachine> Rsm<M> {
         let mut state = admission.state.lock();
         let load = state.load(&admission.meter, now);
         let (refusal, max_time_in_queue) = match leadership {
-            Ok(()) => (overload, state.window.max_time_in_queue(timeout, load)),
+            Ok(()) => {
+                state.window.record_longest_wait(timeout, load);
+                (overload, state.window.max_time_in_queue(timeout))
+            }
             Err(error) => (SubmitFailure::refused(error), Duration::ZERO),
         };
         let timed_out = state.take_overdue_in_log(max_time_in_log, now);
@@ -82,7 +85,7 @@ impl<M: StateMachine> State<M> {
     fn take_overdue_in_log(&mut self, max_wait: Duration, now: Instant) -> Vec<Then<M::Reply>> {
         self.admitted
             .iter_mut()
-            .take_while(|request| request.load_ahead.measured_at + max_wait <= now)
+            .take_while(|request| request.admitted_at() + max_wait <= now)
             .filter_map(|request| request.then.take())
             .collect()
     }
@@ -97,12 +100,12 @@ impl<M: StateMachine> State<M> {
     /// When the oldest admitted request whose caller still waits was admitted.
     fn oldest_admission(&self) -> Option<Instant> {
         let oldest = self.admitted.iter().find(|request| request.then.is_some())?;
-        Some(oldest.load_ahead.measured_at)
+        Some(oldest.admitted_at())
     }
 
-    /// Returns the time for which you must schedule a check, unless none is needed or one is
-    /// already scheduled early enough.
-    pub(super) fn plan_check(&mut self, now: Instant, timeout: Duration) -> Option<Instant> {
+    /// Sets `next_check`, and returns the time for which you must then schedule it, unless no check
+    /// is needed or one is already scheduled early enough.
+    pub(super) fn update_next_check(&mut self, now: Instant, timeout: Duration) -> Option<Instant> {
         if self.queue.is_empty() && self.next_check.is_some() {
             return None;
         }

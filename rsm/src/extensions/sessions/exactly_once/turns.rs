@@ -23,22 +23,25 @@ use super::CallError;
 pub struct Turns {
     queue: Mutex<Queue>,
     /// The number of calls that can have a turn at the same time.
-    turns: usize,
+    max_concurrent: usize,
     /// The number of further calls that can wait.
     max_waiting: usize,
 }
 
-/// The calls that have a turn or wait for one. Calls are numbered in their order of arrival.
+/// Calls are numbered in their order of arrival.
+type CallNumber = u64;
+
+/// The calls that have a turn or wait for one.
 #[derive(Default, Debug)]
 struct Queue {
     /// The number of turns that are taken. No call waits unless all of them are.
     taken: usize,
     /// The number of the call that arrived last.
-    last_number: u64,
+    last_number: CallNumber,
     /// The waiting calls by number. A call that is neither here nor in `set_aside` has a turn.
-    waiting: BTreeMap<u64, Waiter>,
+    waiting: BTreeMap<CallNumber, Waiter>,
     /// The waiting calls that were set aside. The last one probably has the most time left.
-    set_aside: BTreeMap<u64, Waiter>,
+    set_aside: BTreeMap<CallNumber, Waiter>,
     /// A call with less time left is set aside. Zero whenever no call waits.
     time_needed: Duration,
 }
@@ -56,8 +59,8 @@ impl Queue {
         self.waiting.len() + self.set_aside.len()
     }
 
-    /// Removes the call whose turn is next.
-    fn pop(&mut self) -> Option<Waiter> {
+    /// Removes the call whose turn is next, and sets aside those before it that would be too late.
+    fn select_next(&mut self) -> Option<Waiter> {
         while let Some((number, first)) = self.waiting.pop_first() {
             if self.time_needed.is_zero() || first.deadline - labrt::now() >= self.time_needed {
                 return Some(first);
@@ -68,13 +71,13 @@ impl Queue {
     }
 
     /// Removes the call `number`. Returns `None` if it is not waiting, because it has a turn.
-    fn remove(&mut self, number: u64) -> Option<Waiter> {
+    fn remove(&mut self, number: CallNumber) -> Option<Waiter> {
         self.waiting.remove(&number).or_else(|| self.set_aside.remove(&number))
     }
 
     /// Ends a turn. Returns the call that gets it next, or frees it if no call waits.
     fn pass_turn(&mut self) -> Option<Waiter> {
-        let next = self.pop();
+        let next = self.select_next();
         if next.is_none() {
             self.taken -= 1;
         }
@@ -83,9 +86,9 @@ impl Queue {
 
     /// Updates `time_needed` from a call that had to wait, and whose turn ends now. A timeout shows
     /// that calls need more time than this one had, and any other end that its time is enough.
-    fn record_turn(&mut self, began: Instant, deadline: Instant) {
+    fn update_time_needed(&mut self, granted_at: Instant, deadline: Instant) {
         let now = labrt::now();
-        let estimate = 2 * (now - began);
+        let estimate = 2 * (now - granted_at);
         let has_timed_out = now >= deadline;
         self.time_needed = if has_timed_out {
             self.time_needed.max(estimate)
@@ -99,10 +102,10 @@ impl Queue {
 #[derive(Debug)]
 pub struct Turn<'t> {
     turns: &'t Turns,
-    number: u64,
+    number: CallNumber,
     deadline: Instant,
     /// When the turn began, if the call had to wait for it.
-    began: Option<Instant>,
+    granted_at: Option<Instant>,
 }
 
 impl Default for Turns {
@@ -113,8 +116,8 @@ impl Default for Turns {
 }
 
 impl Turns {
-    pub(crate) fn new(turns: usize, max_waiting: usize) -> Turns {
-        Turns { queue: Mutex::default(), turns, max_waiting }
+    pub(crate) fn new(max_concurrent: usize, max_waiting: usize) -> Turns {
+        Turns { queue: Mutex::default(), max_concurrent, max_waiting }
     }
 
     /// Blocks until all calls that came earlier have had their turns. `None` after the deadline.
@@ -133,9 +136,9 @@ impl Turns {
             let mut queue = self.queue.lock();
             queue.last_number += 1;
             let number = queue.last_number;
-            if queue.taken < self.turns {
+            if queue.taken < self.max_concurrent {
                 queue.taken += 1;
-                return Ok(Turn { turns: self, number, deadline, began: None });
+                return Ok(Turn { turns: self, number, deadline, granted_at: None });
             }
             if queue.len() >= self.max_waiting {
                 let calls = queue.taken + queue.len();
@@ -149,10 +152,10 @@ impl Turns {
         };
 
         // Create the guard before waiting, so that a call that gives up leaves the queue.
-        let mut turn = Turn { turns: self, number, deadline, began: None };
+        let mut turn = Turn { turns: self, number, deadline, granted_at: None };
         let timeout = (deadline != labrpc::NEVER).then(|| deadline - labrt::now());
         granted.recv(timeout).await.ok_or(CallError::TimedOut)?;
-        turn.began = Some(labrt::now());
+        turn.granted_at = Some(labrt::now());
         Ok(turn)
     }
 }
@@ -161,8 +164,8 @@ impl Drop for Turn<'_> {
     /// A call may be given a turn just as it gives up. That turn is passed on like any other.
     fn drop(&mut self) {
         let mut queue = self.turns.queue.lock();
-        if let Some(began) = self.began {
-            queue.record_turn(began, self.deadline);
+        if let Some(granted_at) = self.granted_at {
+            queue.update_time_needed(granted_at, self.deadline);
         }
 
         let own_place = queue.remove(self.number);
