@@ -8,8 +8,8 @@ use crate::transport::Answer;
 /// Identifies one call. Using the id after the call has completed has no effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct CallId {
-    slot: usize,
-    /// Tells this call from later ones that reuse its slot.
+    key: usize,
+    /// Tells this call from later ones that reuse its key in the table.
     pub(super) number: u64,
 }
 
@@ -24,8 +24,7 @@ pub(super) struct Call {
     pub(super) end: usize,
     /// Size of the encoded arguments.
     pub(super) bytes: u64,
-    /// The server that the request was sent to.
-    pub(super) to: Recipient,
+    pub(super) awaits: Awaited,
     /// Whether a check of the server is already scheduled.
     pub(super) is_poll_scheduled: bool,
     /// The refusal that the server has attached to its reply.
@@ -33,59 +32,67 @@ pub(super) struct Call {
 }
 
 impl Call {
-    /// Whether the call waits for a server in the network's slot `server`.
-    pub(super) fn is_to(&self, server: usize) -> bool {
-        matches!(self.to, Recipient::Server { index, .. } if index == server)
+    /// Whether the call waits for a server in this slot of the network.
+    pub(super) fn awaits_server_in(&self, slot: usize) -> bool {
+        matches!(self.awaits, Awaited::Server(recipient) if recipient.slot == slot)
     }
 }
 
-/// The server that a call is waiting for. If it crashes or is removed, the call fails.
+/// What a call is waiting for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Recipient {
-    /// The server instance with this id, which is registered in the network's slot `index`.
-    Server { index: usize, id: u64 },
-    /// No server: none was connected, or its reply is already in flight. A timer ends the call.
-    Nobody,
+pub(super) enum Awaited {
+    /// The reply of this server. If it crashes or is removed, the call fails.
+    Server(Recipient),
+    /// A timer that brings an outcome which is already decided: a failure, or a delayed reply.
+    Timer,
 }
 
-/// The calls of a network, by slot. Slots are reused; the numbers of calls are not.
+/// The server that a request was sent to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Recipient {
+    /// Its index among the network's servers, which a restarted server takes over.
+    pub(super) slot: usize,
+    pub(super) instance_id: u64,
+}
+
+/// The calls of a network, by key. Keys are reused; the numbers of calls are not.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
-    slots: Slab<Call>,
+    table: Slab<Call>,
 }
 
 impl Calls {
     #[inline]
     pub(super) fn insert(&mut self, call: Call) -> CallId {
         let number = call.number;
-        CallId { slot: self.slots.insert(call), number }
+        CallId { key: self.table.insert(call), number }
     }
 
     /// The call, unless it has completed.
     #[inline]
     pub(super) fn get_mut(&mut self, id: CallId) -> Option<&mut Call> {
-        self.slots.get_mut(id.slot).filter(|call| call.number == id.number)
+        self.table.get_mut(id.key).filter(|call| call.number == id.number)
     }
 
     /// Takes the call out, unless it has completed.
     #[inline]
     pub(super) fn remove(&mut self, id: CallId) -> Option<Call> {
         self.get_mut(id)?;
-        self.slots.try_remove(id.slot)
+        self.table.try_remove(id.key)
     }
 
-    /// All calls, in the order of their slots.
+    /// All calls, in the order of their keys.
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (CallId, &mut Call)> {
-        self.slots.iter_mut().map(|(slot, call)| (CallId { slot, number: call.number }, call))
+        self.table.iter_mut().map(|(key, call)| (CallId { key, number: call.number }, call))
     }
 
     /// All calls, in the same order.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Call> {
-        self.slots.iter().map(|(_, call)| call)
+        self.table.iter().map(|(_, call)| call)
     }
 
     /// Takes all calls out.
     pub(super) fn drain(&mut self) -> Vec<Call> {
-        self.slots.drain().collect()
+        self.table.drain().collect()
     }
 }

@@ -18,7 +18,7 @@ use std::time::Duration;
 use labrt::events::rpc;
 use parking_lot::MutexGuard;
 
-use super::calls::{Call, CallId, Recipient};
+use super::calls::{Awaited, Call, CallId, Recipient};
 use super::fault::{self, Delivery};
 use super::in_flight::{InFlight, Plan};
 use super::observer::Message;
@@ -63,9 +63,9 @@ impl Fabric {
         request: &Request,
         answer: Answer,
     ) {
-        let id = state.add_call(end, request, answer, Recipient::Nobody);
+        let id = state.add_call(end, request, answer, Awaited::Timer);
         let delay = fault::unreachable_delay(state.long_delays, labrt::random_u64());
-        let names = state.names(end);
+        let names = state.trace_names(end);
         drop(state);
 
         emit_sent(id, names, request, rpc::Fate::Unreachable);
@@ -82,12 +82,12 @@ impl Fabric {
         answer: Answer,
     ) {
         // Decide everything about the call while the lock is held.
-        let recipient = Recipient::Server { index: slot, id: server.id };
-        let id = state.add_call(end, &request, answer, recipient);
+        let recipient = Recipient { slot, instance_id: server.id };
+        let id = state.add_call(end, &request, answer, Awaited::Server(recipient));
         let delivery = state.draw_delivery(end, slot);
         let link = state.servers[slot].links.get(&state.ends[end].owner).cloned();
         let timeout = state.ends[end].faults.as_ref().and_then(|faults| faults.patience);
-        let names = state.names(end);
+        let names = state.trace_names(end);
         let from = self.observer.as_ref().map(|_| Arc::clone(&state.ends[end].owner));
         drop(state);
 
@@ -110,22 +110,26 @@ impl Fabric {
     fn send_copies(self: &Arc<Fabric>, plan: &Plan, request: Request) {
         let Delivery { request_lost, request_delay, duplicate_delay, .. } = plan.delivery;
         if let Some(delay) = duplicate_delay {
-            InFlight::new(self, plan, request.clone()).depart(delay);
+            InFlight::depart(self, plan, request.clone(), delay);
         }
         if !request_lost {
-            InFlight::new(self, plan, request).depart(request_delay);
+            InFlight::depart(self, plan, request, request_delay);
         } else if duplicate_delay.is_none() {
             self.fail_call_later(request_delay, plan.id);
         }
     }
 
     /// Answers the call if it has no answer yet.
-    pub(super) fn end_call(&self, id: CallId, outcome: RawReply) {
-        Fabric::end_call_locked(self.state.lock(), id, outcome);
+    pub(super) fn complete_call(&self, id: CallId, outcome: RawReply) {
+        Fabric::complete_call_and_unlock(self.state.lock(), id, outcome);
     }
 
-    /// Like `end_call`, with the lock already held. Releases the lock before it wakes the caller.
-    pub(super) fn end_call_locked(mut state: MutexGuard<'_, State>, id: CallId, outcome: RawReply) {
+    /// Like `complete_call`, with the lock held. The caller is woken after the lock is released.
+    pub(super) fn complete_call_and_unlock(
+        mut state: MutexGuard<'_, State>,
+        id: CallId,
+        outcome: RawReply,
+    ) {
         let Some(call) = state.calls.remove(id) else { return };
         if let Ok(reply) = &outcome {
             state.bytes += reply.len() as u64;
@@ -149,7 +153,7 @@ impl Fabric {
     /// Fails the call after `delay`, unless it has been answered by then.
     pub(super) fn fail_call_later(self: &Arc<Fabric>, delay: Duration, id: CallId) {
         let fabric = Arc::clone(self);
-        run_after(delay, move || fabric.end_call(id, Err(CallError::NoReply)));
+        run_after(delay, move || fabric.complete_call(id, Err(CallError::NoReply)));
     }
 
     /// Schedules a check, within 100 ms, of whether each affected call can still get its reply.
@@ -157,7 +161,7 @@ impl Fabric {
         let mut state = self.state.lock();
         let mut due = Vec::new();
         for (id, call) in state.calls.iter_mut() {
-            if !call.is_poll_scheduled && call.to != Recipient::Nobody && is_affected(call) {
+            if !call.is_poll_scheduled && call.awaits != Awaited::Timer && is_affected(call) {
                 call.is_poll_scheduled = true;
                 due.push(id);
             }
@@ -170,17 +174,17 @@ impl Fabric {
         }
     }
 
-    /// Ends the call if its server has crashed or was removed.
+    /// Fails the call if its server has crashed or was removed.
     pub(super) fn poll(&self, id: CallId) {
         let mut state = self.state.lock();
         let Some(call) = state.calls.get_mut(id) else { return };
         call.is_poll_scheduled = false;
         let end = call.end;
-        let to = call.to;
 
-        // Without a recipient there is no server to check, as the reply is already in flight.
-        if to != Recipient::Nobody && state.is_cut_off(end, to) {
-            Fabric::end_call_locked(state, id, Err(CallError::NoReply));
+        if let Awaited::Server(recipient) = call.awaits
+            && state.is_cut_off(end, recipient)
+        {
+            Fabric::complete_call_and_unlock(state, id, Err(CallError::NoReply));
         }
     }
 }
@@ -188,7 +192,13 @@ impl Fabric {
 impl State {
     /// Counts a request in the statistics, and enters its call into the table.
     #[inline(always)]
-    fn add_call(&mut self, end: usize, request: &Request, answer: Answer, to: Recipient) -> CallId {
+    fn add_call(
+        &mut self,
+        end: usize,
+        request: &Request,
+        answer: Answer,
+        awaits: Awaited,
+    ) -> CallId {
         let bytes = request.args.len() as u64;
         self.call_count += 1;
         self.bytes += bytes;
@@ -200,7 +210,7 @@ impl State {
             number,
             end,
             bytes,
-            to,
+            awaits,
             is_poll_scheduled: false,
             refusal: None,
         })
@@ -214,26 +224,21 @@ impl State {
             return None;
         }
 
-        let slot = settings.server?;
+        let slot = settings.server_slot?;
         let server = Arc::clone(self.servers[slot].instance.as_ref()?);
         Some(Route { end, slot, server })
     }
 
-    /// Draws the random delays and losses of a call to the server in the slot `server`.
-    fn draw_delivery(&self, end: usize, server: usize) -> Delivery {
+    /// Draws the random delays and losses of a call to the server in `slot`.
+    fn draw_delivery(&self, end: usize, slot: usize) -> Delivery {
         let faults = self.ends[end].faults.as_deref();
-        Delivery::draw(
-            &self.conditions,
-            faults,
-            self.servers[server].server_delay,
-            labrt::random_u64,
-        )
+        Delivery::draw(&self.conditions, faults, self.servers[slot].server_delay, labrt::random_u64)
     }
 
-    /// Stops checking the server of this call. From now on only a timer ends the call.
-    pub(super) fn stop_polling(&mut self, id: CallId) {
+    /// Makes the call ignore further replies and the fate of its server. Start a timer for it next.
+    pub(super) fn leave_to_timer(&mut self, id: CallId) {
         if let Some(call) = self.calls.get_mut(id) {
-            call.to = Recipient::Nobody;
+            call.awaits = Awaited::Timer;
         }
     }
 }

@@ -44,8 +44,8 @@ impl State {
         self.end_names.get(&name).copied().ok_or(NetworkError::UnknownEnd(name))
     }
 
-    /// The slot of this name. Creates it if there is none yet.
-    pub(super) fn server_slot(&mut self, name: Name) -> usize {
+    /// The index into `servers` for this name.
+    pub(super) fn find_or_add_slot(&mut self, name: Name) -> usize {
         if let Some(&index) = self.server_names.get(&name) {
             return index;
         }
@@ -61,17 +61,13 @@ impl State {
         index
     }
 
-    /// Whether a successful reply from `to` can no longer reach `end`, because the end is disabled
-    /// or the server was deleted or replaced.
+    /// Whether a successful reply from `recipient` can no longer reach `end`, because the end is
+    /// disabled or the server was deleted or replaced.
     #[inline]
-    pub(super) fn is_cut_off(&self, end: usize, to: Recipient) -> bool {
-        match to {
-            Recipient::Nobody => true,
-            Recipient::Server { index, id } => {
-                !self.ends[end].enabled
-                    || self.servers[index].instance.as_ref().is_none_or(|current| current.id != id)
-            }
-        }
+    pub(super) fn is_cut_off(&self, end: usize, recipient: Recipient) -> bool {
+        let Recipient { slot, instance_id } = recipient;
+        !self.ends[end].enabled
+            || self.servers[slot].instance.as_ref().is_none_or(|server| server.id != instance_id)
     }
 }
 
@@ -82,12 +78,12 @@ pub(super) struct End {
     pub(super) owner: Arc<str>,
     /// Always `false` once the end is deleted.
     pub(super) enabled: bool,
-    /// The index of the connected server, which need not exist yet.
-    pub(super) server: Option<usize>,
+    /// The slot to which the end is connected. It need not hold a server yet.
+    pub(super) server_slot: Option<usize>,
     /// `None` if the link has no faults of its own.
     pub(super) faults: Option<Box<LinkFaults>>,
     /// The number of calls made through this end, by method.
-    pub(super) calls: Vec<(&'static str, u64)>,
+    pub(super) call_counts: Vec<(&'static str, u64)>,
     /// The bytes of their arguments and of the replies delivered to this end.
     pub(super) bytes: u64,
 }
@@ -97,9 +93,9 @@ impl End {
     #[inline]
     pub(super) fn count_call(&mut self, method: &'static str, bytes: u64) {
         self.bytes += bytes;
-        match self.calls.iter_mut().find(|(name, _)| is_same_name(name, method)) {
-            Some((_, calls)) => *calls += 1,
-            None => self.calls.push((method, 1)),
+        match self.call_counts.iter_mut().find(|(name, _)| is_same_name(name, method)) {
+            Some((_, count)) => *count += 1,
+            None => self.call_counts.push((method, 1)),
         }
     }
 }

@@ -51,8 +51,8 @@ impl Network {
     pub fn calls_of(&self, owner: &str, method: &str) -> u64 {
         let state = self.lock();
         let ends = state.ends.iter().filter(|end| &*end.owner == owner);
-        let calls = ends.flat_map(|end| &end.calls).filter(|(name, _)| *name == method);
-        calls.map(|(_, calls)| calls).sum()
+        let counts = ends.flat_map(|end| &end.call_counts).filter(|(name, _)| *name == method);
+        counts.map(|(_, count)| count).sum()
     }
 
     /// The RPC statistics of the node named `owner`, summed over its restarts.
@@ -60,7 +60,7 @@ impl Network {
         let state = self.lock();
         let mut traffic = Traffic::default();
         for end in state.ends.iter().filter(|end| &*end.owner == owner) {
-            traffic.calls += end.calls.iter().map(|(_, calls)| calls).sum::<u64>();
+            traffic.calls += end.call_counts.iter().map(|(_, count)| count).sum::<u64>();
             traffic.bytes += end.bytes;
         }
         for call in state.calls.iter().filter(|call| &*state.ends[call.end].owner == owner) {

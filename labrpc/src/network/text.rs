@@ -23,6 +23,16 @@ const MAX_CHARACTERS: usize = 40;
 /// Formatting stops once the output has reached this many bytes.
 const MAX_OUTPUT_BYTES: usize = 300;
 
+/// The characters that enclose a compound value.
+struct Brackets {
+    open: char,
+    close: char,
+}
+
+const TUPLE: Brackets = Brackets { open: '(', close: ')' };
+const LIST: Brackets = Brackets { open: '[', close: ']' };
+const MAP_OR_STRUCT: Brackets = Brackets { open: '{', close: '}' };
+
 /// Formats an encoded message. Returns `None` if the bytes cannot be decoded.
 pub(crate) type Describe = fn(&[u8]) -> Option<String>;
 
@@ -42,7 +52,7 @@ struct BriefSerializer {
 }
 
 /// A list, a map or the fields of a struct, while they are written.
-struct Parts<'a> {
+struct Compound<'a> {
     serializer: &'a mut BriefSerializer,
     /// The number of parts so far, including those that are left out.
     count: usize,
@@ -54,21 +64,22 @@ struct Parts<'a> {
 
 impl BriefSerializer {
     /// Writes the name and the opening bracket of a value with parts.
-    fn open(&mut self, name: &str, [open, close]: [char; 2], max_shown: usize) -> Opened<'_> {
+    fn open(&mut self, name: &str, brackets: Brackets, max_shown: usize) -> Opened<'_> {
+        let Brackets { open, close } = brackets;
         write!(self.output, "{name}{open}")?;
-        Ok(Parts { serializer: self, count: 0, max_shown, close })
+        Ok(Compound { serializer: self, count: 0, max_shown, close })
     }
 }
 
 /// What serde gets when it begins a compound value, and to which it then passes each part.
-type Opened<'a> = Result<Parts<'a>, fmt::Error>;
+type Opened<'a> = Result<Compound<'a>, fmt::Error>;
 
 /// Whether `text` is `None`, `Some(None)`, `Some(Some(None))` and so on.
 fn is_nested_none(text: &str) -> bool {
     text.trim_start_matches("Some(").trim_end_matches(')') == "None"
 }
 
-impl Parts<'_> {
+impl Compound<'_> {
     /// Writes the next part, with its name if it is a field, or only counts it if enough are shown.
     fn add<T: Serialize + ?Sized>(&mut self, field: Option<&str>, value: &T) -> fmt::Result {
         self.count += 1;
@@ -110,13 +121,13 @@ macro_rules! serialize_with_debug {
 impl<'a> ser::Serializer for &'a mut BriefSerializer {
     type Ok = ();
     type Error = fmt::Error;
-    type SerializeSeq = Parts<'a>;
-    type SerializeTuple = Parts<'a>;
-    type SerializeTupleStruct = Parts<'a>;
-    type SerializeTupleVariant = Parts<'a>;
-    type SerializeMap = Parts<'a>;
-    type SerializeStruct = Parts<'a>;
-    type SerializeStructVariant = Parts<'a>;
+    type SerializeSeq = Compound<'a>;
+    type SerializeTuple = Compound<'a>;
+    type SerializeTupleStruct = Compound<'a>;
+    type SerializeTupleVariant = Compound<'a>;
+    type SerializeMap = Compound<'a>;
+    type SerializeStruct = Compound<'a>;
+    type SerializeStructVariant = Compound<'a>;
 
     serialize_with_debug!(
         serialize_i8: i8, serialize_i16: i16, serialize_i32: i32, serialize_i64: i64,
@@ -174,37 +185,37 @@ impl<'a> ser::Serializer for &'a mut BriefSerializer {
         variant: &str,
         value: &T,
     ) -> fmt::Result {
-        let mut parts = self.open(variant, ['(', ')'], 1)?;
+        let mut parts = self.open(variant, TUPLE, 1)?;
         parts.add(None, value)?;
         parts.close()
     }
 
     fn serialize_seq(self, _: Option<usize>) -> Opened<'a> {
-        self.open("", ['[', ']'], MAX_ELEMENTS)
+        self.open("", LIST, MAX_ELEMENTS)
     }
 
     fn serialize_tuple(self, length: usize) -> Opened<'a> {
-        self.open("", ['(', ')'], length)
+        self.open("", TUPLE, length)
     }
 
     fn serialize_tuple_struct(self, _: &str, length: usize) -> Opened<'a> {
-        self.open("", ['(', ')'], length)
+        self.open("", TUPLE, length)
     }
 
     fn serialize_tuple_variant(self, _: &str, _: u32, variant: &str, length: usize) -> Opened<'a> {
-        self.open(variant, ['(', ')'], length)
+        self.open(variant, TUPLE, length)
     }
 
     fn serialize_map(self, _: Option<usize>) -> Opened<'a> {
-        self.open("", ['{', '}'], MAX_ELEMENTS)
+        self.open("", MAP_OR_STRUCT, MAX_ELEMENTS)
     }
 
     fn serialize_struct(self, _: &str, length: usize) -> Opened<'a> {
-        self.open("", ['{', '}'], length)
+        self.open("", MAP_OR_STRUCT, length)
     }
 
     fn serialize_struct_variant(self, _: &str, _: u32, variant: &str, length: usize) -> Opened<'a> {
-        self.open(variant, ['{', '}'], length)
+        self.open(variant, MAP_OR_STRUCT, length)
     }
 
     /// Makes types serialize as they do on the wire, which is known to work.
@@ -216,7 +227,7 @@ impl<'a> ser::Serializer for &'a mut BriefSerializer {
 /// Implements one of serde's traits for lists and tuples, whose parts have no names.
 macro_rules! impl_for_elements {
     ($trait:ident, $method:ident) => {
-        impl ser::$trait for Parts<'_> {
+        impl ser::$trait for Compound<'_> {
             type Ok = ();
             type Error = fmt::Error;
 
@@ -239,7 +250,7 @@ impl_for_elements!(SerializeTupleVariant, serialize_field);
 /// Implements one of serde's traits for values with named fields.
 macro_rules! impl_for_fields {
     ($trait:ident) => {
-        impl ser::$trait for Parts<'_> {
+        impl ser::$trait for Compound<'_> {
             type Ok = ();
             type Error = fmt::Error;
 
@@ -260,7 +271,7 @@ macro_rules! impl_for_fields {
 impl_for_fields!(SerializeStruct);
 impl_for_fields!(SerializeStructVariant);
 
-impl ser::SerializeMap for Parts<'_> {
+impl ser::SerializeMap for Compound<'_> {
     type Ok = ();
     type Error = fmt::Error;
 

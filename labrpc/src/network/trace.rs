@@ -20,17 +20,17 @@ impl State {
     /// The names of the node that calls through this end and of its server. `None` if there is no
     /// listener.
     #[inline]
-    pub(super) fn names(&self, end: usize) -> Option<Names> {
+    pub(super) fn trace_names(&self, end: usize) -> Option<Names> {
         if !events::listening(Parts::RPC) {
             return None;
         }
         let end = &self.ends[end];
-        let to = end.server.map(|index| self.servers[index].name.to_shared());
+        let to = end.server_slot.map(|index| self.servers[index].name.to_shared());
         Some(Names { from: Arc::clone(&end.owner), to })
     }
 }
 
-/// Adds a request to the trace. `names` comes from [`State::names`], and is `None` if nothing
+/// Adds a request to the trace. `names` comes from [`State::trace_names`], and is `None` if nothing
 /// listens.
 pub(super) fn emit_sent(call: CallId, names: Option<Names>, request: &Request, fate: rpc::Fate) {
     let Some(Names { from, to }) = names else { return };
