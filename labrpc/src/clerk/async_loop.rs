@@ -13,9 +13,9 @@ use labrt::Instant;
 
 use super::older_servers::OlderServers;
 use super::retry::{Attempts, Next};
-use super::servers::is_final;
+use super::servers::fails_on_every_server;
 use super::waiting::{FirstServer, Waiting};
-use crate::client_end::Attempt;
+use crate::client_end::AttemptOutcome;
 use crate::{Answered, CallError, ClientEnd, Encoded, Method, Servers, Unanswered};
 
 impl Servers {
@@ -28,7 +28,7 @@ impl Servers {
         args: &G::Args,
         decide: impl FnMut(G::Reply) -> Option<R>,
     ) -> Result<Answered<R>, Unanswered> {
-        let gives_up = |_, error: &CallError| is_final(error);
+        let gives_up = |_, error: &CallError| fails_on_every_server(error);
         self.ask_with::<G, R>(FirstServer::Unconfirmed, waiting, deadline, args, decide, gives_up)
             .await
     }
@@ -62,12 +62,12 @@ impl Servers {
             guard.disarm();
 
             let outcome = outcome.map(&mut decide);
-            self.note_attempt(server, began, &outcome, refusal);
+            self.track_silence(server, began, &outcome, refusal);
             if let Some(result) = self.conclude::<G, R>(&attempts, outcome, &mut gives_up) {
                 return result;
             }
 
-            match attempts.failed(self, refusal, deadline) {
+            match attempts.record_failure(self, refusal, deadline) {
                 Next::RetryAfter(pause) => waiting.pause(pause).await,
                 Next::TimeOutAfter(pause) => {
                     waiting.pause(pause).await;
@@ -85,7 +85,7 @@ impl Servers {
         timeout: Duration,
         args: &G::Args,
         older: &mut OlderServers,
-    ) -> Attempt<G> {
+    ) -> AttemptOutcome<G> {
         let end = &self.ends[server];
         let (mut outcome, refusal) = match waiting {
             Waiting::Blocking => end.attempt::<G>(timeout, args),
@@ -95,7 +95,9 @@ impl Servers {
             },
         };
 
-        if let Some(converted) = older.convert::<G>(&self.ends, server, args, &mut outcome) {
+        if let Some(converted) =
+            older.convert_or_replace_error::<G>(&self.ends, server, args, &mut outcome)
+        {
             (outcome, _) = waiting.send(end, timeout, converted).await;
         }
         (outcome, refusal)
@@ -109,7 +111,7 @@ impl Waiting {
         end: &ClientEnd,
         timeout: Duration,
         args: Encoded<M>,
-    ) -> Attempt<M> {
+    ) -> AttemptOutcome<M> {
         let (sender, reply) = self.channel();
         end.send_then(args, move |outcome, refusal| sender.send((outcome, refusal)));
         reply.recv(Some(timeout)).await.unwrap_or((Err(CallError::NoReply), None))

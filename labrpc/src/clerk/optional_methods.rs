@@ -8,9 +8,13 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use labrt::Instant;
 
-use super::servers::is_final;
+use super::servers::fails_on_every_server;
 use super::waiting::{FirstServer, Waiting};
 use crate::{Answered, CallError, Failure, Method, Servers, Unanswered};
+
+/// How often a server must report a method as unknown before it counts as lacking it. Between two
+/// reports the clerk asks all other servers, so one that offers the method has had its turn.
+const DENIALS_NEEDED: usize = 2;
 
 impl Servers {
     /// Like [`ask_until`](Servers::ask_until), for a method that the servers may not implement. It
@@ -65,9 +69,9 @@ impl Servers {
             if error.failure() == Failure::NoHandler {
                 denials[server] += 1;
             }
-            let denied_twice = denials.iter().filter(|&&count| count >= 2).count();
-            let is_missing = denied_twice > self.member_count() / 2 && !is_offered.load(Relaxed);
-            is_final(error) || is_missing
+            let servers_lacking = denials.iter().filter(|&&count| count >= DENIALS_NEEDED).count();
+            let is_missing = servers_lacking > self.member_count() / 2 && !is_offered.load(Relaxed);
+            fails_on_every_server(error) || is_missing
         };
         self.ask_with::<G, R>(first_server, waiting, deadline, args, decide, gives_up).await
     }

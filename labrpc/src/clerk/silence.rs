@@ -48,7 +48,7 @@ enum FailedAttempt {
 
 impl Servers {
     /// Records the outcome of an attempt. `Ok(None)` is a reply that the clerk does not accept.
-    pub(crate) fn note_attempt<R>(
+    pub(crate) fn track_silence<R>(
         &self,
         server: usize,
         began: Instant,
@@ -64,11 +64,11 @@ impl Servers {
             Ok(None) => FailedAttempt::NotServing,
             Err(error) => FailedAttempt::Error(error.clone()),
         };
-        self.note_failure(server, began, attempt);
+        self.extend_silence(server, began, attempt);
     }
 
     /// Extends the current silence or begins a new one, and warns if it has lasted long enough.
-    fn note_failure(&self, server: usize, began: Instant, attempt: FailedAttempt) {
+    fn extend_silence(&self, server: usize, began: Instant, attempt: FailedAttempt) {
         let now = labrt::now();
         let mut guard = self.silence.lock();
         if guard.as_ref().is_some_and(|silence| silence.has_lapsed(began)) {
