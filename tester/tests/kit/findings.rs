@@ -216,7 +216,7 @@ fn code_that_is_not_written_has_a_rank_of_its_own_and_no_story() {
 fn a_failure_that_names_a_rule_or_has_steps_outranks_a_bare_check() {
     let rank = |name, body: fn()| failure_of(name, body).specificity;
     let bare = rank("bare_check", || fatal!("1 is not 2"));
-    let history = rank("illegal_history", || {
+    let history = rank("ranked_history", || {
         let cluster = idle_cluster(1);
         let history = History::new(&cluster, Largest);
         record_call(&history, 2, 1);
