@@ -8,21 +8,26 @@
 //! is still writing them, and the messages that depend on them are checked once they are
 //! [`Released`].
 //!
-//! Rules that compare several servers are left to `raftcheck`, whose [`Server`] fails the run when
-//! it is told of a violation. The other rules are checked here, and end in `labrt::sim::broken`.
+//! Rules that compare several servers are left to `raftcheck`: the `report_` methods pass facts to
+//! its [`Server`], which fails the run if they violate a rule. The `check_` functions decide the
+//! other rules themselves.
+
+mod disk;
+mod membership;
 
 use std::collections::BTreeMap;
 
 use labrt::events::raft::Position;
 use parking_lot::Mutex;
-use raft::consensus::Node;
+use raft::SavedHeader;
 use raft::messages::{AppendOutcome, Reply, Request};
 use raft::observer::{Observer, Released, Start, Step};
 use raft::types::Entry;
-use raft::{Command, Index, SavedHeader};
 use raftcheck::{Changes, Checker, GroupId, Log, Message, Saved, Server};
 
 use crate::checks::broken_not_safety;
+use disk::DiskReader;
+use membership::MembershipLog;
 
 /// The rule that no message may reveal state which a crash could still erase.
 const SAVED_BEFORE_SHOWN: &str = "saved before shown";
@@ -35,32 +40,35 @@ pub(super) type OwnGroups = Mutex<BTreeMap<u64, GroupId>>;
 pub(super) struct StepChecker {
     server: Server,
     disk: DiskReader,
-    /// The membership entries in the log (§6). The snapshot's latest one is stored under the
-    /// snapshot's last index.
-    members: BTreeMap<Index, Command>,
+    members: MembershipLog,
 }
 
 impl Observer for StepChecker {
     fn step(&mut self, step: &Step<'_>) {
+        // The first broken rule normally ends the run. Begin with those that need just this step.
         check_stale_request(step);
-        check_vote(step);
+        check_election_restriction(step);
 
+        // Whatever the server sends or commits must be backed by its disk.
         let sends_messages = step.effects.reply.is_some() || !step.effects.messages.is_empty();
         if step.saved && sends_messages {
-            self.check_saved(step);
+            self.report_saved(step);
         }
         if !step.saved && step.node.is_leader() && step.node.commit() > step.before.commit {
             self.check_own_copy(step);
         }
 
+        // Replies and requests must match the server's log.
         let acknowledged = acknowledged(step);
         if let Some(Acknowledged { leader_term, last }) = acknowledged {
             self.server.agrees(step.node, leader_term, last.index, last.term);
         }
-        self.check_sent_entries(step);
-        self.check_changes(step, acknowledged);
-        self.check_granted_vote(step);
-        self.check_reads(step);
+        self.report_sent_entries(step);
+
+        // The checker learns the new state before the votes and reads that result from it.
+        self.report_changes(step, acknowledged);
+        self.report_granted_vote(step);
+        self.report_reads(step);
     }
 
     /// Checks a step whose messages are sent after its save. The disk must have this state or a
@@ -98,11 +106,12 @@ impl StepChecker {
         let log = Log::From(node.base().index.next().get());
         server.observe_changes(node, Changes { log, ..Changes::default() });
 
-        StepChecker { server, disk: DiskReader::default(), members: membership_entries(node) }
+        StepChecker { server, disk: DiskReader::default(), members: MembershipLog::new(node) }
     }
 
-    /// Checks the entries of each AppendEntries request against the sender's log.
-    fn check_sent_entries(&self, step: &Step<'_>) {
+    /// Has the checker compare the entries of each AppendEntries request with the sender's log,
+    /// once the request is known to be within the size limits.
+    fn report_sent_entries(&self, step: &Step<'_>) {
         for message in &step.effects.messages {
             let Request::Append(args) = &message.request else { continue };
             if args.entries.len() > 1 {
@@ -116,16 +125,11 @@ impl StepChecker {
     }
 
     /// Shows the checker the new state, and tells it which parts have changed.
-    fn check_changes(&mut self, step: &Step<'_>, acknowledged: Option<Acknowledged>) {
+    fn report_changes(&mut self, step: &Step<'_>, acknowledged: Option<Acknowledged>) {
         let save = &step.effects.save;
         // A snapshot that no request has brought was taken by the server's own service.
         let own_snapshot = save.snapshot && step.request.is_none();
-        if step.node.config().members.is_some() {
-            if save.snapshot {
-                self.check_snapshot_members(step.node, own_snapshot);
-            }
-            self.track_members(step);
-        }
+        self.members.follow(step, own_snapshot);
 
         let changes = Changes {
             log: save.log.map_or(Log::Same, |write| Log::From(write.append.first.get())),
@@ -138,7 +142,7 @@ impl StepChecker {
     }
 
     /// Tells the checker of a vote that leaves the server in this step.
-    fn check_granted_vote(&self, step: &Step<'_>) {
+    fn report_granted_vote(&self, step: &Step<'_>) {
         if let (Some(Reply::Vote(reply)), Some(request)) = (&step.effects.reply, step.request)
             && reply.granted
             && !request.pre_vote
@@ -151,7 +155,7 @@ impl StepChecker {
     }
 
     /// Tells the checker of reads that begin or are confirmed in this step (§8).
-    fn check_reads(&self, step: &Step<'_>) {
+    fn report_reads(&self, step: &Step<'_>) {
         if let Some(Ok(id)) = step.effects.read {
             self.server.read_asked(id.get());
         }
@@ -160,52 +164,8 @@ impl StepChecker {
         }
     }
 
-    /// Checks that a snapshot records the membership that was in force at its last entry (§7),
-    /// rather than an earlier or a later one.
-    fn check_snapshot_members(&self, node: &Node, own_snapshot: bool) {
-        let end = node.base().index;
-        let in_snapshot = node.snapshot().and_then(|snapshot| snapshot.members.as_ref());
-        let in_log = self.members.range(..=end).next_back().map(|(_, entry)| entry);
-
-        // A snapshot from the leader may cover entries that this log has never had.
-        let contradicts_log = own_snapshot && in_snapshot != in_log;
-        if contradicts_log || in_snapshot != node.members_entry(end) {
-            let detail = format!(
-                "{}: the snapshot up to {end} lists other members than the log had at that index \
-                 (§7)",
-                node.id()
-            );
-            labrt::sim::broken("members of a snapshot", &detail);
-        }
-    }
-
-    /// Updates `members` with what this step saves.
-    fn track_members(&mut self, step: &Step<'_>) {
-        let node = step.node;
-        let save = &step.effects.save;
-
-        // A snapshot replaces the entries that it covers.
-        if save.snapshot {
-            let end = node.base().index;
-            self.members = self.members.split_off(&end.next());
-            if let Some(entry) = node.snapshot().and_then(|snapshot| snapshot.members.clone()) {
-                self.members.insert(end, entry);
-            }
-        }
-
-        // A write replaces all entries from its first index on.
-        if let Some(write) = save.log {
-            self.members.split_off(&write.append.first);
-            for index in write.append.into_iter().filter(|index| node.is_change(*index)) {
-                let entry = node.entry(index).expect("it is a change");
-                self.members.insert(index, entry.command.clone());
-            }
-        }
-    }
-
-    /// Checks an outgoing message. Any state that the message can reveal must already be on the
-    /// disk.
-    fn check_saved(&mut self, step: &Step<'_>) {
+    /// Shows the checker the disk, which must hold any state that an outgoing message can reveal.
+    fn report_saved(&mut self, step: &Step<'_>) {
         let last = self.disk.refresh(step.persister);
         let SavedHeader { term, voted_for, base, .. } = self.disk.header;
         let saved = Saved {
@@ -233,46 +193,6 @@ impl StepChecker {
     }
 }
 
-/// Reads a server's disk, which holds a header (term, vote and end of the snapshot) and one record
-/// for each log entry. The header rarely changes, so it is decoded only when it has.
-#[derive(Default)]
-struct DiskReader {
-    header_bytes: Vec<u8>,
-    header: SavedHeader,
-}
-
-impl DiskReader {
-    /// Brings `header` up to date, and returns the last index of the saved log.
-    fn refresh(&mut self, disk: &labrt::Persister) -> Index {
-        let (has_changed, records) = disk.with_header(|bytes, records| {
-            let has_changed = bytes != self.header_bytes;
-            if has_changed {
-                bytes.clone_into(&mut self.header_bytes);
-            }
-            (has_changed, records)
-        });
-
-        if has_changed {
-            match SavedHeader::read(&self.header_bytes) {
-                Ok(header) => self.header = header,
-                Err(error) => labrt::sim::broken(SAVED_BEFORE_SHOWN, &error.to_string()),
-            }
-        }
-        self.header.base.index + records
-    }
-}
-
-/// The membership entries in the snapshot and the log of `node`, by index.
-fn membership_entries(node: &Node) -> BTreeMap<Index, Command> {
-    let mut members = BTreeMap::new();
-    if let Some(entry) = node.snapshot().and_then(|snapshot| snapshot.members.clone()) {
-        members.insert(node.base().index, entry);
-    }
-    let changes = node.entries().filter(|(index, _)| node.is_change(*index));
-    members.extend(changes.map(|(index, entry)| (index, entry.command.clone())));
-    members
-}
-
 /// Checks that a request of an earlier term changes nothing.
 fn check_stale_request(step: &Step<'_>) {
     let Some(request) = step.request else { return };
@@ -290,7 +210,7 @@ fn check_stale_request(step: &Step<'_>) {
 
 /// Checks that a vote or a pre-vote goes to a candidate whose log is up to date (§5.4.1). The rule
 /// is implemented again here, so that a mistake in the server's own comparison is detected.
-fn check_vote(step: &Step<'_>) {
+fn check_election_restriction(step: &Step<'_>) {
     let (Some(Reply::Vote(reply)), Some(request)) = (&step.effects.reply, step.request) else {
         return;
     };

@@ -34,24 +34,34 @@ const SCRIPTS_PLACEHOLDER: &str = "/*PARTS*/";
 /// The placeholder in the page that the data replaces.
 const DATA_PLACEHOLDER: &str = "/*DATA*/null";
 
-/// The approximate limit for the data of a page, in bytes.
+/// The usual `max_bytes` of a [`page`]: the approximate limit for the size of its JSON.
 pub const LIMIT: usize = 6_000_000;
 
-/// The JSON that a [`page`] embeds, in about `limit` bytes at most. `cut` is the number of events
-/// that the trace has lost before the first of the `records`.
-pub fn data(run: &Run, records: impl Iterator<Item = Record>, cut: u64, limit: usize) -> String {
+/// The JSON that a [`page`] embeds, in about `max_bytes` at most. `missing_events` is the number of
+/// events that the trace has lost before the first of the `records`.
+pub fn data(
+    run: &Run,
+    records: impl Iterator<Item = Record>,
+    missing_events: u64,
+    max_bytes: usize,
+) -> String {
     let mut timeline = Timeline::read(records);
-    timeline.missing_events = cut;
+    timeline.missing_events = missing_events;
     timeline.add_histories(run);
-    data::json(run, timeline, limit)
+    data::json(run, timeline, max_bytes)
 }
 
-/// Renders a run from its events, of which the first `cut` are missing.
+/// Renders a run from its events, of which the first `missing_events` have been lost.
 ///
 /// If the run is long, the page shows the part around its focus (or its end) that fits into about
-/// `limit` bytes, and states what is left out.
-pub fn page(run: &Run, records: impl Iterator<Item = Record>, cut: u64, limit: usize) -> String {
-    fill_template(&data(run, records, cut, limit), "")
+/// `max_bytes`, and states what is left out.
+pub fn page(
+    run: &Run,
+    records: impl Iterator<Item = Record>,
+    missing_events: u64,
+    max_bytes: usize,
+) -> String {
+    fill_template(&data(run, records, missing_events, max_bytes), "")
 }
 
 impl Timeline {
@@ -63,31 +73,45 @@ impl Timeline {
 
 /// The page with its data, and with `extra_html` at the end of its body. The data is inserted last,
 /// because it contains users' text, which must not be searched for placeholders.
-fn fill_template(data: &str, extra_html: &str) -> String {
+fn fill_template(run_json: &str, extra_html: &str) -> String {
     let (before, after) =
         TEMPLATE.split_once(DATA_PLACEHOLDER).expect("the page has a place for its data");
     let after = after.replace("</body>", &format!("{extra_html}</body>"));
-    [&before.replace(SCRIPTS_PLACEHOLDER, SCRIPTS), data, &after].concat()
+    [&before.replace(SCRIPTS_PLACEHOLDER, SCRIPTS), run_json, &after].concat()
 }
 
-/// The page of `lab play`: the page of a run with this `data`, plus tools that change the run's
-/// faults. `start` is the JSON that the tools need: see `play.js`.
-pub fn playground(data: &str, start: &str) -> String {
-    with_script(data, "START", start, include_str!("play.js"))
+/// The page of `lab play`: the page of a run, plus tools that change the run's faults. `run_json`
+/// comes from [`data()`], and `tools_json` is what the tools start with: see `play.js`.
+pub fn playground(run_json: &str, tools_json: &str) -> String {
+    let script =
+        ExtraScript { source: include_str!("play.js"), constant: "START", json: tools_json };
+    fill_template(run_json, &script.to_html())
 }
 
-/// The page of an experiment: the page of a run with this `data`, with its lesson around the story.
-/// `lesson` is the JSON with the experiment's change to the code, the harm that it does, and its
-/// chapter of the book: see `lesson.js`.
-pub fn lesson(data: &str, lesson: &str) -> String {
-    with_script(data, "LESSON", lesson, include_str!("lesson.js"))
+/// The page of an experiment: the page of a run, with its lesson around the story. `run_json` comes
+/// from [`data()`]. `lesson_json` has the experiment's change to the code, the harm that it does,
+/// and its chapter of the book: see `lesson.js`.
+pub fn lesson(run_json: &str, lesson_json: &str) -> String {
+    let script =
+        ExtraScript { source: include_str!("lesson.js"), constant: "LESSON", json: lesson_json };
+    fill_template(run_json, &script.to_html())
 }
 
-/// The page with a further script, which finds `json` in a constant of this `name`.
-fn with_script(data: &str, name: &str, json: &str, script: &str) -> String {
-    // A literal </script> in one of the strings would end the script.
-    let json = json.replace('<', "\\u003c");
-    fill_template(data, &format!("<script>\nconst {name} = {json};\n{script}</script>\n"))
+/// A script that only some pages have, with its input.
+struct ExtraScript<'a> {
+    source: &'a str,
+    /// The name of the JavaScript constant in which the script expects `json`.
+    constant: &'a str,
+    json: &'a str,
+}
+
+impl ExtraScript<'_> {
+    fn to_html(&self) -> String {
+        let ExtraScript { source, constant, json } = self;
+        // A literal </script> in one of the strings would end the script.
+        let json = json.replace('<', "\\u003c");
+        format!("<script>\nconst {constant} = {json};\n{source}</script>\n")
+    }
 }
 
 #[cfg(test)]
