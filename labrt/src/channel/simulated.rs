@@ -7,10 +7,20 @@
 //! The state is under a real lock, which must be released before a task blocks, and before a value
 //! is dropped, because a destructor may use the channel. That is what each `drop(state)` is for.
 //!
+//! The parameter `at` is always the user's source line, for reports.
+//!
+//! # Dying tasks
+//!
 //! A task whose node crashes is *killed*: instead of returning from [`sim::block`], it unwinds. The
 //! guards [`WithdrawValue`] and [`ForwardWakeUp`] clean up in that case, and are disarmed with
 //! `mem::forget` if the wait ends normally. The task's destructors may still use the channel, but
-//! cannot wait. The parameter `at` is always the user's source line, for reports.
+//! they cannot wait, and would panic if they unwrapped a failed send:
+//!
+//! | a dying task | result |
+//! |---|---|
+//! | sends, but no receiver is left | `Ok`, and the value is lost |
+//! | would have to wait in `send` | `Ok`, and the value is lost |
+//! | would have to wait in `recv` | `Disconnected` |
 
 use std::collections::VecDeque;
 
@@ -112,6 +122,20 @@ impl<T> Channel<T> {
         }
     }
 
+    /// Blocks a task that has joined the waiters of `side`, without losing a wake-up if the task is
+    /// killed. Returns whether the deadline came first.
+    #[inline]
+    fn block(&self, waiter: Waiter, side: Side, deadline: Option<Instant>, at: Line) -> bool {
+        let wait = match side {
+            Side::Sender => Wait::Send,
+            Side::Receiver => Wait::Receive,
+        };
+        let forward_if_killed = ForwardWakeUp { channel: self, side };
+        let timed_out = sim::block(waiter, wait, at, deadline);
+        std::mem::forget(forward_if_killed);
+        timed_out
+    }
+
     // ---- sending -------------------------------------------------------------------------------
 
     /// Sends a value, and waits while the channel is full. The task may be delayed first.
@@ -135,7 +159,7 @@ impl<T> Channel<T> {
                 if is_first && !sim::is_unwinding() {
                     self.record_first_send(at, FirstSend::Refused);
                 }
-                return refuse(value);
+                return refuse_unless_dying(value);
             }
 
             if self.has_space(&state) {
@@ -159,7 +183,7 @@ impl<T> Channel<T> {
         let mut state = self.state.lock();
         if state.receiver_count == 0 {
             drop(state);
-            return refuse(value);
+            return refuse_unless_dying(value);
         }
         if sim::is_unwinding() {
             return Ok(()); // a dying task cannot wait for its receiver
@@ -170,7 +194,7 @@ impl<T> Channel<T> {
         let withdraw_if_killed = WithdrawValue { channel: self, ticket };
         while self.awaits_receiver(ticket) {
             if !sim::may_block() {
-                return Ok(());
+                return Ok(()); // the guard withdraws the dying task's value
             }
             self.wait_to_send(at);
         }
@@ -178,7 +202,7 @@ impl<T> Channel<T> {
 
         // If the value is still in the queue, the last receiver has been dropped.
         let unreceived = self.state.lock().withdraw(ticket);
-        unreceived.map_or(Ok(()), refuse)
+        unreceived.map_or(Ok(()), refuse_unless_dying)
     }
 
     /// Whether a value has not been received yet, but still can be.
@@ -192,7 +216,8 @@ impl<T> Channel<T> {
         let mut state = self.state.lock();
         if state.receiver_count == 0 {
             drop(state);
-            return refuse(value).map_err(|SendError(value)| TrySendError::Disconnected(value));
+            return refuse_unless_dying(value)
+                .map_err(|SendError(value)| TrySendError::Disconnected(value));
         }
 
         if !self.has_space(&state) {
@@ -221,9 +246,7 @@ impl<T> Channel<T> {
     fn wait_to_send(&self, at: Line) {
         let waiter = sim::with_world(|world| world.begin_wait());
         self.state.lock().waiting_senders.push(waiter);
-        let forward_if_killed = ForwardWakeUp { channel: self, side: Side::Sender };
-        sim::block(waiter, Wait::Send, at, None);
-        std::mem::forget(forward_if_killed);
+        self.block(waiter, Side::Sender, None, at);
     }
 
     /// Wakes a sender, because the queue has space again or, in a rendezvous channel, because its
@@ -287,10 +310,7 @@ impl<T> Channel<T> {
     fn wait_to_receive(&self, deadline: Option<Instant>, at: Line) -> bool {
         let waiter = sim::with_world(|world| world.begin_wait());
         self.state.lock().waiting_receivers.push(waiter);
-        let forward_if_killed = ForwardWakeUp { channel: self, side: Side::Receiver };
-        let timed_out = sim::block(waiter, Wait::Receive, at, deadline);
-        std::mem::forget(forward_if_killed);
-
+        let timed_out = self.block(waiter, Side::Receiver, deadline, at);
         if timed_out {
             self.state.lock().waiting_receivers.retain(|other| *other != waiter);
         }
@@ -364,7 +384,7 @@ impl<T> Channel<T> {
 
 /// The result of a send without receivers. It is an error, except that a task that is being
 /// killed gets `Ok`, because its destructors may unwrap the result.
-fn refuse<T>(value: T) -> Result<(), SendError<T>> {
+fn refuse_unless_dying<T>(value: T) -> Result<(), SendError<T>> {
     if sim::is_unwinding() {
         return Ok(());
     }

@@ -28,31 +28,51 @@
 //! assert_eq!(report.verdict(), Verdict::Ok);
 //! # Ok::<(), porcupine::formats::Error>(())
 //! ```
+//!
+//! A few helpers are for programs that read arbitrary files:
+//!
+//! - [`keys_are_inside`] tells whether each call has its key in its value, as in `read [7 nil]`.
+//! - [`one_list_each`] tells whether each list-append transaction uses only one list.
+//! - [`balances`] parses the balances of a bank's accounts.
+//! - [`nearest()`] suggests a known name in place of a misspelt one.
 
-mod annotations;
-mod answers;
-mod convert;
-mod decode;
-mod detect;
-mod edn;
+// The types that all stages share.
 mod error;
-mod event_order;
-mod events;
-mod jepsen;
+mod notes;
+mod record;
+mod value;
+
+// From bytes to text of a known format.
+mod detect;
+mod packed;
+mod scan;
+
+// From JSON to records and annotations.
+mod annotations;
 mod json;
 mod json_operation;
 mod jsonl;
-mod key_names;
+
+// From Jepsen's formats to events, and from pairs of events to records.
+mod edn;
+mod event_order;
+mod events;
+mod jepsen;
+
+// From records to the operations of a model.
+mod convert;
+mod decode;
 mod micro_op;
-mod nearest;
-mod notes;
-mod numbering;
-mod packed;
 mod readable;
-mod record;
-mod scan;
+
+// Keys, times and clients in the form that the checker needs.
+mod key_names;
+mod numbering;
+
+// Detecting and explaining mistakes in a file.
+mod answers;
+mod nearest;
 mod type_check;
-mod value;
 
 use std::io::BufRead;
 
@@ -135,13 +155,22 @@ impl Records {
         renames: &Renames,
         notes: &mut Notes,
     ) -> Result<Records, Error> {
-        let parse_events = match format {
-            Format::JsonLines => return jsonl::read_records(from, renames, notes),
-            Format::Edn => jepsen::parse_edn,
-            Format::Txt => jepsen::parse_txt,
-            Format::Log => jepsen::parse_log,
-        };
+        match format {
+            Format::JsonLines => jsonl::read_records(from, renames, notes),
+            Format::Edn => read_jepsen(from, jepsen::parse_edn, renames, notes),
+            Format::Txt => read_jepsen(from, jepsen::parse_txt, renames, notes),
+            Format::Log => read_jepsen(from, jepsen::parse_log, renames, notes),
+        }
+    }
+}
 
+/// Reads one of Jepsen's formats, in which calls and returns are separate events.
+fn read_jepsen(
+    from: impl BufRead,
+    parse_events: fn(&str, &mut Notes) -> Result<Vec<events::Event>, Error>,
+    renames: &Renames,
+    notes: &mut Notes,
+) -> Result<Records, Error> {
         let text = read_text(from, InvalidUtf8::Replace)?;
         if let Some(offset) = text.find(char::REPLACEMENT_CHARACTER) {
             notes.add("bytes that are not UTF-8", 1 + count_newlines(&text[..offset]));
@@ -152,4 +181,3 @@ impl Records {
         drop(text);
         events::into_records(events, renames, notes)
     }
-}
