@@ -1,4 +1,7 @@
-//! Mistakes cause errors that name the valid alternatives.
+//! How the network treats names and types that are wrong or used twice.
+//!
+//! The first tests call a server that lacks the service or method, or has other types for it. The
+//! others use names that are unknown, already taken or deleted.
 
 use labrpc::{CallError, LinkFaults, Method, Network, NetworkError, Server, Service};
 
@@ -16,9 +19,9 @@ impl Method for Elsewhere {
 
 junk_method!(Missing = "Missing": () => ());
 
-/// An unknown service names the known ones. The request has reached the server and is counted.
+/// Although the request fails, it has reached the server and is counted.
 #[test]
-fn unknown_service() {
+fn an_unknown_service_is_reported_with_the_known_ones() {
     on_both_backends(|| {
         let fixture = Fixture::new("server");
         let server = Server::new().add(Service::new("Zebra")).add(fixture.junk.service());
@@ -32,9 +35,8 @@ fn unknown_service() {
     });
 }
 
-/// An unknown method names the known ones.
 #[test]
-fn unknown_method() {
+fn an_unknown_method_is_reported_with_the_known_ones() {
     on_both_backends(|| {
         let fixture = Fixture::new("server");
         let service = Service::new("JunkServer")
@@ -43,7 +45,7 @@ fn unknown_method() {
         fixture.network.add_server("server", Server::new().add(service));
 
         let error = fixture.end("end").call::<Missing>(&()).unwrap_err();
-        let known = vec!["Handler1".to_owned(), "Handler2".to_owned()];
+        let known = vec![ParseNumber::METHOD.to_owned(), RecordNumber::METHOD.to_owned()];
         let expected = CallError::UnknownMethod {
             service: "JunkServer".to_owned(),
             method: "Missing".to_owned(),
@@ -55,18 +57,21 @@ fn unknown_method() {
 
 /// Caller and handler use different types for the arguments or for the reply.
 #[test]
-fn different_types() {
+fn mismatched_types_fail_to_decode() {
+    /// Calls [`RecordNumber`] with a string instead of a number.
     struct OtherArgs;
     impl Method for OtherArgs {
         const SERVICE: &'static str = "JunkServer";
-        const METHOD: &'static str = "Handler2";
+        const METHOD: &'static str = RecordNumber::METHOD;
         type Args = String;
         type Reply = String;
     }
+
+    /// Expects a list from [`RecordNumber`] instead of a string.
     struct OtherReply;
     impl Method for OtherReply {
         const SERVICE: &'static str = "JunkServer";
-        const METHOD: &'static str = "Handler2";
+        const METHOD: &'static str = RecordNumber::METHOD;
         type Args = i32;
         type Reply = Vec<u64>;
     }
@@ -84,9 +89,8 @@ fn different_types() {
     });
 }
 
-/// Later services and methods replace earlier ones of the same name.
 #[test]
-fn the_last_of_a_name_counts() {
+fn a_service_or_method_replaces_an_earlier_one_of_its_name() {
     on_both_backends(|| {
         let fixture = Fixture::new("server");
         let old = Service::new("JunkServer").method::<ParseNumber>(|_| 1);

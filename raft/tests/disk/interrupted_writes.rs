@@ -20,6 +20,15 @@ use crate::tampering::with_records;
 /// The most commands that a server commits while the test waits for its planned fault.
 const MAX_COMMANDS: usize = 20;
 
+/// What a crash has left on the disk. The tests count these, to be sure that their seeds reach the
+/// case that needs a repair.
+#[derive(PartialEq, Eq)]
+enum Damage {
+    TornRecord,
+    /// The log still has the entries that the snapshot covers.
+    UntrimmedLog,
+}
+
 /// A power cut may end the last record at any byte. Its entry was never acknowledged, so it is
 /// dropped. The records before it stay, and the next record takes its place.
 #[test]
@@ -51,22 +60,29 @@ fn a_torn_last_record_is_dropped() {
 
 #[test]
 fn a_crash_in_any_write_loses_nothing_committed() {
+    /// About one write for each command, and a few for the election and the snapshot.
+    const WRITES: u64 = 25;
+    const CRASHES_PER_WRITE: u64 = 16;
+    /// Not every crash tears a record, but the test says little unless more than this many do.
+    const TOO_FEW_TORN: u32 = 50;
+
     let mut torn = 0;
-    for seed in 0..400 {
+    for seed in 0..WRITES * CRASHES_PER_WRITE {
         // Cycle through the writes from the second on. Because 37 and 1000 are coprime, each seed
         // lets a different share of its write reach the disk.
-        let nth_write = 2 + seed % 25;
+        let nth_write = 2 + seed % WRITES;
         let thousandths = (seed * 37 % 1000) as u16;
-        if simulate(seed, move || check_crash_in_write(nth_write, TornWrite::Part(thousandths))) {
+        let surviving = TornWrite::Part(thousandths);
+        let damage = simulate(seed, move || recover_from_crash_in_write(nth_write, surviving));
+        if damage == Some(Damage::TornRecord) {
             torn += 1;
         }
     }
-    assert!(torn > 50, "only {torn} crashes left an unfinished record");
+    assert!(torn > TOO_FEW_TORN, "only {torn} crashes left an unfinished record");
 }
 
-/// Crashes a server in its `nth` write and restarts it. Returns whether the crash left a torn
-/// record.
-fn check_crash_in_write(nth: u64, surviving: TornWrite) -> bool {
+/// Crashes a server in its `nth` write, restarts it, and checks where its log ends.
+fn recover_from_crash_in_write(nth: u64, surviving: TornWrite) -> Option<Damage> {
     let disk = Persister::new();
     let node = Node::new("server");
     let service_disk = disk.clone();
@@ -88,8 +104,11 @@ fn check_crash_in_write(nth: u64, surviving: TornWrite) -> bool {
         next > last_committed,
         "{last_committed} was committed, and the log ends before {next}"
     );
-    assert!(next <= last_committed + 2, "at most the entry of the crash was not known of");
-    has_crashed && has_dropped_record
+
+    // The service proposes one command at a time, so only one can be saved but not yet reported.
+    let last_restored = next - 1;
+    assert!(last_restored <= last_committed + 1, "at most the entry of the crash was not known of");
+    (has_crashed && has_dropped_record).then_some(Damage::TornRecord)
 }
 
 /// Commits commands of growing size, with a snapshot halfway, and reports each committed index.
@@ -111,7 +130,10 @@ fn run_service(disk: &Persister, committed: &channel::Sender<u64>) {
 /// disk.
 #[test]
 fn a_failed_write_stops_the_server() {
-    for nth in 1..12 {
+    /// Below [`MAX_COMMANDS`], so that every run reaches its failing write.
+    const LAST_FAILING_WRITE: u64 = 11;
+
+    for nth in 1..=LAST_FAILING_WRITE {
         let run = sim::run(Config::new(nth), move || check_failed_write(nth));
         run.result.unwrap_or_else(|failure| panic!("write {nth}: {failure}"));
     }
@@ -131,6 +153,9 @@ fn check_failed_write(nth: u64) {
     assert!(!raft.state().is_leader(), "a server that cannot write leads no more");
     assert!(raft.propose("more".as_bytes()).is_err());
     assert!(applied.recv().is_err(), "nothing is applied any more");
+
+    // The disk still rejects writes, so a start fails if it has to remove a torn record. But the
+    // content must never be reported as corrupt.
     assert!(matches!(start_alone(&disk), Ok(_) | Err(Error::Disk(WriteError::Io))));
 
     // A copy of the disk has the same content, without the fault.
@@ -159,13 +184,18 @@ fn commit_until_stopped(raft: &Raft, applied: &channel::Receiver<ApplyMsg>) -> u
 /// overlapping. The next start must find every entry and trim the overlap.
 #[test]
 fn a_crash_between_snapshot_and_trimmed_log_loses_nothing() {
-    let overlaps = (0..300).filter(|&seed| simulate(seed, check_crash_after_snapshot)).count();
+    /// Only some schedules put the crash between the two writes.
+    const SEEDS: u64 = 300;
+
+    let overlaps = (0..SEEDS)
+        .map(|seed| simulate(seed, recover_from_crash_after_snapshot))
+        .filter(|damage| *damage == Some(Damage::UntrimmedLog))
+        .count();
     assert!(overlaps > 0, "no seed crashed between the two writes");
 }
 
-/// Crashes a server as soon as its snapshot is on the disk, and restarts it. Returns whether the
-/// log was still untrimmed, which depends on the schedule.
-fn check_crash_after_snapshot() -> bool {
+/// Crashes a server as soon as its snapshot is on the disk, restarts it, and checks its log.
+fn recover_from_crash_after_snapshot() -> Option<Damage> {
     const ENTRIES: u64 = 20;
     const IN_SNAPSHOT: u64 = 10;
 
@@ -193,5 +223,5 @@ fn check_crash_after_snapshot() -> bool {
     assert_eq!(last, ENTRIES + 1, "entries were lost");
     assert_eq!(disk.read_snapshot(), b"ten");
     assert_eq!(disk.record_count() as u64, last - IN_SNAPSHOT, "the overlap was not trimmed");
-    has_overlap
+    has_overlap.then_some(Damage::UntrimmedLog)
 }

@@ -16,10 +16,14 @@ const TIMEOUT: Duration = Duration::from_millis(200);
 /// How long a delayed request travels, which is far longer than [`TIMEOUT`].
 const DELAY: Duration = Duration::from_secs(1);
 
+/// The name that a [`Group`] gives to the link from its client to server 0.
+const CLIENT_TO_SERVER: &str = "client>S0";
+
+/// The replicated state: how many requests have been executed.
 #[derive(Default, Serialize, Deserialize)]
 struct Counter(u64);
 
-/// The only request. It is also the RPC method of the test without sessions.
+/// The counter's only request. Its reply is empty, because the tests read the counter directly.
 #[derive(Clone, Serialize, Deserialize)]
 struct Increment;
 
@@ -32,6 +36,7 @@ impl StateMachine for Counter {
     }
 }
 
+/// Lets a [`Server`] offer the counter to clerks with sessions.
 impl Service for Counter {
     const NAME: &'static str = "Counter";
 }
@@ -44,15 +49,19 @@ impl Request<Counter> for Increment {
     }
 }
 
+/// Converts to and from the machine's own request and reply types, which are the same ones here.
 impl Accepts<Increment> for Counter {
     fn request(request: Increment) -> Increment {
         request
     }
 
-    fn reply((): ()) {}
+    fn reply(_empty: ()) {}
 }
 
-impl Method for Increment {
+/// The RPC method that carries an [`Increment`] without a session.
+struct IncrementRpc;
+
+impl Method for IncrementRpc {
     const SERVICE: &'static str = "Counter";
     const METHOD: &'static str = "Increment";
     type Args = Increment;
@@ -74,7 +83,7 @@ fn options(group: &Group) -> Options {
 /// Slows down the link from the group's client to its only server.
 fn delay_requests(group: &Group) {
     let faults = LinkFaults { latency: DELAY, ..LinkFaults::default() };
-    group.network().set_link("client>S0", faults).unwrap();
+    group.network().set_link(CLIENT_TO_SERVER, faults).unwrap();
 }
 
 /// The request is a plain RPC, which `Rsm::serve` submits.
@@ -83,14 +92,15 @@ fn a_late_rpc_is_executed() {
     lab_test!(|| {
         let group = Group::new(1);
         let rsm = Rsm::start(options(&group), Counter::default()).unwrap();
-        let service = rsm.serve::<Increment>(labrpc::Service::new(Counter::NAME), drop);
+        // The caller will have timed out, so the reply need not say how the request ended.
+        let service = rsm.serve::<IncrementRpc>(labrpc::Service::new(Counter::NAME), |_outcome| ());
         group.hosts()[0].serve(rsm.services(service));
         while !rsm.raft().state().is_leader() {
             labrt::sleep(TIMEOUT);
         }
 
         delay_requests(&group);
-        assert!(group.ends()[0].call_within::<Increment>(TIMEOUT, &Increment).is_err());
+        assert!(group.ends()[0].call_within::<IncrementRpc>(TIMEOUT, &Increment).is_err());
 
         labrt::sleep(2 * DELAY);
         assert_eq!(rsm.with_machine(|counter| counter.0), 1);

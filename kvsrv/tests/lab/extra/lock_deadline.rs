@@ -3,6 +3,19 @@
 //!
 //! The guide sets the deadline only for a lock that is held. A free lock needs no cases of its own,
 //! because a client that gets no replies cannot tell the difference.
+//!
+//! To make a Put hang, the waiter must first see a free lock, and then lose the race for it:
+//!
+//! ```text
+//!   time         the test, as the holder      the waiter
+//!   0                                         Get: the lock is free
+//!                                             its Put waits at a gate in `FailingClerk`
+//!   HEAD_START   acquires, opens the gate     the outage begins, at this Put or the next Get
+//!   TIMEOUT                                   gives up; the outage ends; `release` fails
+//!   afterwards   releases the lock
+//! ```
+//!
+//! In the cases without a race, the holder has the lock before the waiter starts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,18 +52,20 @@ struct Case {
     rejection: Error,
 }
 
-/// The comments name the call that hangs in a typical lock, which begins with a Get.
-const CASES: [Case; 5] = [
-    // The first Get.
-    Case { lock_name: "a", is_race: false, answered_calls: 0, rejection: Error::Version },
-    // A Get that polls while the lock is held.
-    Case { lock_name: "b", is_race: false, answered_calls: 1, rejection: Error::Version },
-    // The Put.
-    Case { lock_name: "c", is_race: true, answered_calls: 1, rejection: Error::Version },
-    // The Get after a Put that has failed, and after one that may have.
-    Case { lock_name: "d", is_race: true, answered_calls: 2, rejection: Error::Version },
-    Case { lock_name: "e", is_race: true, answered_calls: 2, rejection: Error::Maybe },
-];
+/// Each case is named after the call that hangs in a typical lock, which begins with a Get.
+const CASES: [Case; 5] =
+    [FIRST_GET, POLLING_GET, PUT, GET_AFTER_REJECTED_PUT, GET_AFTER_UNCERTAIN_PUT];
+
+const FIRST_GET: Case =
+    Case { lock_name: "a", is_race: false, answered_calls: 0, rejection: Error::Version };
+const POLLING_GET: Case =
+    Case { lock_name: "b", is_race: false, answered_calls: 1, rejection: Error::Version };
+const PUT: Case =
+    Case { lock_name: "c", is_race: true, answered_calls: 1, rejection: Error::Version };
+const GET_AFTER_REJECTED_PUT: Case =
+    Case { lock_name: "d", is_race: true, answered_calls: 2, rejection: Error::Version };
+const GET_AFTER_UNCERTAIN_PUT: Case =
+    Case { lock_name: "e", is_race: true, answered_calls: 2, rejection: Error::Maybe };
 
 /// Catches: an `acquire_until` that makes any of its calls without the deadline, or that takes
 /// `Error::TimedOut` for success, and a `release` that frees the lock after a failed attempt.
@@ -87,7 +102,7 @@ fn run_case(harness: &KvHarness, case: Case) {
         labrt::sleep(HEAD_START);
         holder.acquire();
     }
-    drop(put_blocker);
+    drop(put_blocker); // opens the gate
 
     // It must give up in time, and leave the lock with its holder.
     wait_for_return(&progress, lock_name, deadline);
@@ -179,7 +194,7 @@ struct ClerkCall {
 struct Progress {
     /// `None` before and after `acquire_until`, when no outage may begin.
     calls_until_outage: Option<u32>,
-    /// The latest call during the outage.
+    /// The latest call during the outage, which a hint names if the waiter is stuck.
     unanswered_call: Option<ClerkCall>,
     has_returned: bool,
 }

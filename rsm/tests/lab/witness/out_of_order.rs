@@ -3,7 +3,8 @@
 //! All machines must execute the requests in the same order, in which each request has a *place*,
 //! counted from 0. A machine whose state includes three requests must continue at place 3. At place
 //! 5 it would skip two requests, and at place 2 it would repeat one. The text of a report counts
-//! from 1, so it calls place 3 "request 4".
+//! from 1, so it calls place 3 "request 4": see [`ordinal`]. The *number* of a request, as in
+//! "increment #7", is unrelated to its place. It is the request's index among all submissions.
 //!
 //! The likely cause depends on what has happened to the machine just before. Each `blame_` method
 //! describes one cause as a [`Finding`]: the broken rule, a hint, and the steps that led there.
@@ -23,28 +24,52 @@ pub(super) struct OutOfOrder<'a> {
     pub place: usize,
 }
 
+/// The likely cause of an execution that is out of turn.
+enum Cause {
+    /// The snapshot that was just restored, from the server `maker`, does not match its index.
+    RestoredSnapshot { maker: usize, made_at: Duration, restored_at: Duration },
+    /// The snapshot on the disk was not restored.
+    StartWithoutRestore,
+    /// A snapshot from the leader was not restored.
+    IgnoredSnapshot,
+    /// A request was proposed or executed wrongly.
+    Execution,
+}
+
 impl OutOfOrder<'_> {
-    /// Picks the likely cause, and ends its report with the faulty execution.
+    /// Describes the likely cause, and ends the report with the faulty execution.
     pub fn finding(&self) -> Finding {
         let Machine { server, request_count, node, .. } = self.machine;
-        let finding = match self.machine.last_event {
-            MachineEvent::Restore { maker, made_at, at } => {
-                self.with_first_execution(self.blame_restored_snapshot(maker, made_at, at))
+        let finding = match self.likely_cause() {
+            Cause::RestoredSnapshot { maker, made_at, restored_at } => {
+                self.with_first_execution(self.blame_restored_snapshot(maker, made_at, restored_at))
             }
             // All requests of the snapshot are missing, so there is no point in showing the first.
-            MachineEvent::Start { has_snapshot: true } if self.skips() => {
-                self.blame_start_without_restore()
-            }
-            // A gap of several requests suggests that a snapshot should have filled it.
-            _ if self.place > request_count + 1 && node.has_received_snapshot() => {
-                self.with_first_execution(self.blame_ignored_snapshot())
-            }
-            _ => self.with_first_execution(self.blame_execution()),
+            Cause::StartWithoutRestore => self.blame_start_without_restore(),
+            Cause::IgnoredSnapshot => self.with_first_execution(self.blame_ignored_snapshot()),
+            Cause::Execution => self.with_first_execution(self.blame_execution()),
         };
 
         let effect = self.effect();
         let last_step = format!("S{server}, whose state has {request_count} requests, {effect}");
         finding.step(run_time(), [node.name()], last_step).nodes([node.name()])
+    }
+
+    fn likely_cause(&self) -> Cause {
+        let skips_several = self.place > self.machine.request_count + 1;
+        match self.machine.last_event {
+            MachineEvent::Restore { maker, made_at, at } => {
+                Cause::RestoredSnapshot { maker, made_at, restored_at: at }
+            }
+            MachineEvent::Start { has_snapshot: true } if self.skips() => {
+                Cause::StartWithoutRestore
+            }
+            // A gap of several requests suggests that a snapshot should have filled it.
+            _ if skips_several && self.machine.node.has_received_snapshot() => {
+                Cause::IgnoredSnapshot
+            }
+            _ => Cause::Execution,
+        }
     }
 
     /// Whether the machine skips requests. Otherwise it repeats one.
@@ -54,12 +79,12 @@ impl OutOfOrder<'_> {
 
     /// Says what the machine does wrong, as the end of a sentence.
     fn effect(&self) -> String {
-        let place = self.place;
-        let next = place + 1;
-        match place.checked_sub(self.machine.request_count) {
-            None => format!("executes request {next} again"),
-            Some(1) => format!("executes request {next} next: request {place} is missing"),
-            Some(gap) => format!("executes request {next} next: {gap} requests are missing"),
+        let executed = ordinal(self.place);
+        let expected = ordinal(self.machine.request_count);
+        match self.place.checked_sub(self.machine.request_count) {
+            None => format!("executes request {executed} again"),
+            Some(1) => format!("executes request {executed} next: request {expected} is missing"),
+            Some(gap) => format!("executes request {executed} next: {gap} requests are missing"),
         }
     }
 
@@ -76,7 +101,7 @@ impl OutOfOrder<'_> {
     fn with_first_execution(&self, finding: Finding) -> Finding {
         let Execution { number, at, by, .. } = self.affected_request();
         let server = by.server;
-        let request = self.affected_place() + 1;
+        let request = ordinal(self.affected_place());
         let text =
             format!("S{server} is the first to execute increment #{number}, as request {request}");
         finding.step(*at, [by.node.name()], text)
@@ -173,4 +198,9 @@ impl OutOfOrder<'_> {
                 && request.place.is_none()
         })
     }
+}
+
+/// Converts a place, which counts from 0, for the text of a report, which counts from 1.
+fn ordinal(place: usize) -> usize {
+    place + 1
 }
