@@ -1,8 +1,6 @@
 //! Tests of the rig itself: ports, retries, clean-up, and the report of a failure.
-//!
-//! The two functions named `as_a_…` check nothing. They are the `main` functions of child
-//! processes, which run this test program again through `this_test`. Without their environment
-//! variable, they return immediately.
+
+mod children;
 
 use std::net::TcpListener;
 use std::process::Command;
@@ -10,29 +8,10 @@ use std::time::Duration;
 
 use crate::ports::RANGE;
 use crate::servers::ATTEMPTS;
-use crate::{Folder, Ports, Process, Servers, succeeds, text, this_test, wait_for_ok};
+use crate::{Folder, Ports, Process, Servers, succeeds, text, wait_for_ok};
+use children::{failing_test, spawn_server};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The environment variable that tells [`as_a_server`] where to listen.
-const ADDRESS_VARIABLE: &str = "RIG_ADDRESS";
-
-/// The environment variable with the shell script that [`as_a_failing_test`] runs as its server.
-const SCRIPT_VARIABLE: &str = "RIG_SCRIPT";
-
-/// The `main` function of a server that listens until its standard input is closed.
-#[test]
-fn as_a_server() {
-    let Ok(address) = std::env::var(ADDRESS_VARIABLE) else { return };
-    let listener = TcpListener::bind(address).unwrap();
-    println!("a server listens at {}", listener.local_addr().unwrap());
-    for _line in std::io::stdin().lines() {}
-}
-
-fn spawn_server(servers: &Servers, id: usize) {
-    let address = servers.addresses[id].to_string();
-    servers.spawn(id, this_test("tests::as_a_server").env(ADDRESS_VARIABLE, address));
-}
 
 /// Occupies the port of server `id`, as another program might. This retries, because a process that
 /// another test is just forking may still hold the socket that has probed the port.
@@ -66,7 +45,8 @@ fn servers_start_over_if_a_port_is_taken_after_its_reservation() {
     });
 
     assert_ne!(servers.addresses[2], taken[0].local_addr().unwrap());
-    assert!(servers.is_running(1) && servers.is_running(2));
+    assert!(servers.is_running(1));
+    assert!(servers.is_running(2));
 }
 
 #[test]
@@ -100,28 +80,21 @@ fn signals_arrive_and_nothing_is_left_behind() {
 
     // Signal 0 only asks whether the process exists.
     let exists = Command::new("kill").args(["-0", &id]).output().unwrap().status.success();
-    assert!(!exists && !folder.exists());
-}
-
-/// The `main` function of a failing test, whose server writes 30 lines instead of starting.
-#[test]
-fn as_a_failing_test() {
-    let Ok(script) = std::env::var(SCRIPT_VARIABLE) else { return };
-    Servers::start("rig", TIMEOUT, |servers| {
-        servers.spawn(1, Command::new("sh").args(["-c", &script]))
-    });
+    assert!(!exists, "the suspended server has survived");
+    assert!(!folder.exists(), "the folder was left behind");
 }
 
 #[test]
 fn a_failing_test_keeps_its_folder_and_shows_the_end_of_the_logs() {
     let temporary = Folder::new("rig");
-    let mut test = this_test("tests::as_a_failing_test");
-    test.env(SCRIPT_VARIABLE, "seq 30 >&2").env("TMPDIR", &*temporary);
+    let mut test = failing_test("seq 30 >&2");
+    test.env("TMPDIR", &*temporary);
     let output = text(&test.output().unwrap());
+    assert!(output.contains("server 1 does not start"), "{output}");
 
     // The log has the numbers from 1 to 30, so its last 20 lines begin with 11.
-    assert!(output.contains("server 1 does not start"), "{output}");
-    assert!(output.contains("1.log\n11\n12\n") && output.contains("\n30\n"), "{output}");
+    assert!(output.contains("1.log\n11\n12\n"), "{output}");
+    assert!(output.contains("\n30\n"), "{output}");
 
     let kept_folders = succeeds(Command::new("ls").arg(&*temporary));
     assert_eq!(kept_folders.lines().count(), 1);

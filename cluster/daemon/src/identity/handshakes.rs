@@ -206,7 +206,7 @@ impl Identity {
             self.save_cluster(&decision.stored, &mut file)?;
         }
         let has_news = has_joined || decision.offer != state.offer || decision.calls_back;
-        self.has_news.fetch_or(has_news, Ordering::AcqRel);
+        self.unannounced.admission_change.fetch_or(has_news, Ordering::AcqRel);
 
         *stored = decision.stored;
         state.offer = decision.offer;
@@ -282,12 +282,12 @@ impl Introduction for Identity {
         let is_due = self.last_renewal.lock().time.elapsed() >= EPOCH_INTERVAL;
         let is_renewed = is_due && self.renew_epoch();
         self.save(); // writes nothing after a renewal, which has saved everything
-        self.must_resend.swap(false, Ordering::AcqRel) || is_renewed
+        self.unannounced.term_or_move.swap(false, Ordering::AcqRel) || is_renewed
     }
 
     /// Whether a refused handshake is worth repeating now. Asking resets the flag.
     fn has_news(&self) -> bool {
-        self.has_news.swap(false, Ordering::AcqRel)
+        self.unannounced.admission_change.swap(false, Ordering::AcqRel)
     }
 
     /// A peer has sent no handshake, as only servers of the first release do.

@@ -162,7 +162,7 @@ impl Identity {
         drop((stored, handshakes));
 
         if has_changed {
-            self.must_resend.store(true, Ordering::Release);
+            self.unannounced.term_or_move.store(true, Ordering::Release);
             self.save();
         }
         has_changed

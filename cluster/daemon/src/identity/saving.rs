@@ -50,7 +50,7 @@ impl Identity {
         if let Some(term) = led_term
             && stored.terms.add_leader(term.get(), self.process_id())
         {
-            self.must_resend.store(true, Ordering::Release);
+            self.unannounced.term_or_move.store(true, Ordering::Release);
         }
     }
 

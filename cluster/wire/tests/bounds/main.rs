@@ -25,12 +25,21 @@ use raw::{REQUEST, frame, hello_frame, request_body};
 use wire::{Endpoint, Limits, MAGIC};
 
 // Further kinds of frames, and the flag for a message that continues, as in wire's frame.rs.
+// Like those in `raw`, they are written out so that the tests do not share the crate's encoding.
 const ACK: u8 = 8;
 const PING: u8 = 9;
 const MORE: u8 = 0x80;
 
 /// How long the well-behaved client waits for a reply.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long the server may take to drop a connection without a hello. It allows 2 s for the hello,
+/// and the rest is slack for a busy machine.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The memory that random input may occupy. A server that trusted a random length would allocate
+/// gigabytes.
+const RANDOM_INPUT_MIB: usize = 20;
 
 #[global_allocator]
 static MEMORY: Cap<std::alloc::System> = Cap::new(std::alloc::System, usize::MAX);
@@ -64,9 +73,9 @@ fn assert_still_serves(client: &Endpoint) {
     wait_for("a reply", || client.end(1).call::<Echo>(&vec![1]) == Ok(vec![1]));
 }
 
-/// Whether the other side closes the connection within 10 s.
+/// Whether the other side closes the connection within [`CLOSE_TIMEOUT`].
 fn is_closed(stream: &mut TcpStream) -> bool {
-    stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+    stream.set_read_timeout(Some(CLOSE_TIMEOUT)).unwrap();
     match stream.read(&mut [0; 1000]) {
         Ok(0) => true,
         Ok(_) => false,
@@ -102,7 +111,7 @@ fn random_bytes_close_only_their_connection() {
             bytes[..MAGIC.len()].copy_from_slice(&MAGIC);
         }
         let _ = stream.write_all(&bytes); // The server may close it before all is sent.
-        memory.assert_at_most_mib(20);
+        memory.assert_at_most_mib(RANDOM_INPUT_MIB);
     }
     assert_still_serves(&client);
 }
@@ -110,6 +119,10 @@ fn random_bytes_close_only_their_connection() {
 /// 10,000 connections send nothing. Only a few of them are kept, and a peer can still connect.
 #[test]
 fn idle_connections_do_not_keep_others_out() {
+    /// The system queues 128 connections that are not accepted yet, and delays a further one by a
+    /// second. So the test lets the server catch up well before that.
+    const CONNECTIONS_PER_BURST: usize = 50;
+
     let memory = MemoryMeter::start();
     let limits = Limits { greetings: 20, ..Limits::default() };
     let (server, address) = server(limits);
@@ -117,12 +130,11 @@ fn idle_connections_do_not_keep_others_out() {
     let mut idle = Vec::new();
     for number in 0..10_000 {
         idle.push(TcpStream::connect(address).unwrap());
-        // The system queues 128 connections that are not accepted yet. A further one would be
-        // delayed by a second.
-        if number % 50 == 0 {
+        if number % CONNECTIONS_PER_BURST == 0 {
             labrt::sleep(Duration::from_millis(10));
         }
         assert!(server.incoming_connections() <= limits.greetings + 1);
+        // Even a buffer of 2 KiB for each connection would exceed this.
         memory.assert_at_most_mib(10);
     }
 
@@ -143,7 +155,7 @@ fn a_slow_sender_is_disconnected() {
     // At this pace a header takes 5 s, but the server allows only 2 s for the whole hello.
     let began = labrt::now();
     while stream.write_all(&[0]).is_ok() {
-        assert!(began.elapsed() < Duration::from_secs(10), "the peer was not disconnected");
+        assert!(began.elapsed() < CLOSE_TIMEOUT, "the peer was not disconnected");
         labrt::sleep(Duration::from_millis(300));
     }
 }
@@ -152,6 +164,12 @@ fn a_slow_sender_is_disconnected() {
 /// connection is closed.
 #[test]
 fn a_peer_that_never_reads_is_disconnected() {
+    /// Sending at full speed for this long fills every queue.
+    const FILL_TIME: Duration = Duration::from_secs(1);
+    /// The pause between later requests. The resulting 12 MB a second keep the queues full.
+    const PAUSE: Duration = Duration::from_millis(5);
+    const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+
     let memory = MemoryMeter::start();
     // Requests in progress need memory, too, and a busy machine has many of them.
     let limits = Limits { queue_bytes: 100_000, handled_bytes: 500_000, ..Limits::default() };
@@ -166,11 +184,9 @@ fn a_peer_that_never_reads_is_disconnected() {
     let began = labrt::now();
     while try_send(&mut stream, &request) {
         memory.assert_at_most_mib(5);
-        assert!(began.elapsed() < Duration::from_secs(30), "the peer was not disconnected");
-        // Send at full speed for a second, which fills every queue. After that, 12 MB a second keep
-        // them full.
-        if began.elapsed() > Duration::from_secs(1) {
-            labrt::sleep(Duration::from_millis(5));
+        assert!(began.elapsed() < DISCONNECT_TIMEOUT, "the peer was not disconnected");
+        if began.elapsed() > FILL_TIME {
+            labrt::sleep(PAUSE);
         }
     }
 
@@ -226,7 +242,7 @@ fn send_on_one_connection(
     while sent < frames {
         let batch: Vec<_> = (0..FRAMES_PER_WRITE).map(|_| random_frame(rng)).collect();
         sent += FRAMES_PER_WRITE;
-        memory.assert_at_most_mib(20);
+        memory.assert_at_most_mib(RANDOM_INPUT_MIB);
         if stream.write_all(&batch.concat()).is_err() {
             break;
         }
@@ -248,6 +264,7 @@ fn random_frame(rng: &mut Xoshiro256PlusPlus) -> Vec<u8> {
 
     let mut body = vec![0; rng.random_range(0..200)];
     rng.fill_bytes(&mut body);
+    // About 20 % acknowledgements, 20 % pings, 10 % unfinished requests and 50 % complete ones.
     let kind = match rng.random_range(0..FRAMES_PER_FATAL_FLAW) {
         0 => rng.random_range(0..=255),
         1..1000 => ACK,

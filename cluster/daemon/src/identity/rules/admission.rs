@@ -2,7 +2,7 @@
 //!
 //! [`admit`] lists the rules in order, and each of them gives its reason. `ours` is the next
 //! content of this server's `identity.json`, and `theirs` is that of the peer. Changes to `ours`
-//! are saved even if a later rule objects.
+//! are saved even if a later rule objects. The rules named `require_…` and `refuse_…` only read.
 //!
 //! An *epoch* is a version of a data directory. Each server remembers the latest epoch of every
 //! peer, and a directory that has not reached that epoch is *stale*. The *roster* is the file's
@@ -31,13 +31,18 @@ pub(super) fn admit(situation: Situation<'_>, ours: &mut Stored, caller: Caller)
     }
     refuse_second_process(peer)?;
 
+    // Membership comes first, because the state of a removed server's directory does not matter.
     let mut admission = Admission::new(situation, ours, peer);
-    admission.require_neither_removed()?;
+    admission.handle_removal()?;
     admission.require_same_numbers()?;
+
+    // Rule out stale directories before learning anything from the history of the peer.
     admission.require_own_directory_up_to_date()?;
     admission.require_peer_up_to_date()?;
-    admission.require_one_history()?;
-    admission.require_replacement_at_own_address(caller)?;
+    admission.reconcile_histories()?;
+
+    // The epochs of empty directories must be recorded even if the peer refuses this server.
+    admission.handle_replaced_directory(caller)?;
     admission.advance_epoch_before_recovery();
     admission.require_mutual_admission()?;
     admission.record();
@@ -100,7 +105,7 @@ impl<'a> Admission<'a> {
 
     /// A removed server no longer receives the log, so it learns of its removal here. It saves the
     /// peer's roster, which keeps it from starting again.
-    fn require_neither_removed(&mut self) -> Ruling {
+    fn handle_removal(&mut self) -> Ruling {
         let id = self.ours.id;
         let theirs = &self.peer.stored;
         if self.is_cluster_proven && theirs.has_removed(id) {
@@ -183,7 +188,7 @@ impl<'a> Admission<'a> {
 
     /// The committed entries of both servers must fit into one log. Otherwise disks have lost data,
     /// and Raft could overwrite the last copy of acknowledged writes.
-    fn require_one_history(&mut self) -> Ruling {
+    fn reconcile_histories(&mut self) -> Ruling {
         if !self.is_cluster_proven {
             return Ok(());
         }
@@ -214,7 +219,7 @@ impl<'a> Admission<'a> {
 
     /// An empty directory replaces that of a member only at the member's address, because the old
     /// directory then becomes permanently stale. The id may just come from a copied configuration.
-    fn require_replacement_at_own_address(&mut self, caller: Caller) -> Ruling {
+    fn handle_replaced_directory(&mut self, caller: Caller) -> Ruling {
         let peer_id = caller.id;
         let their_dir = self.peer.stored.epoch.dir;
         let is_replacement = !self.peer.has_data
@@ -236,8 +241,11 @@ impl<'a> Admission<'a> {
         Ok(())
     }
 
-    /// An empty server may receive data before a peer that has refused it calls back. By then, its
-    /// epoch must be later than the one that the peer remembers.
+    /// Keeps a server that has lost its disk from looking stale once it has recovered.
+    ///
+    /// Suppose that the peer remembers epoch 9 of the lost directory, and the empty one is at
+    /// epoch 1. It may skip to 10 only while it is empty, and data from the leader may arrive
+    /// before a peer that has refused it calls back. So it skips now.
     fn advance_epoch_before_recovery(&mut self) {
         if !self.situation.disk.has_data && self.is_cluster_proven {
             self.accept_own_epoch();

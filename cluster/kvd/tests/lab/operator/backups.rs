@@ -16,9 +16,9 @@ use labrt::sim::breach;
 use super::clients::{Caller, Counts, KEYS, List, Request};
 use super::machines::{Job, empty_volume};
 use super::plan::{Lost, Step, Who};
+use super::probes::SERVE_LIMIT;
 use super::procedures::MIN_FAULT_TOLERANT;
 use super::program::{BACKUP, BACKUP_FILE, EXIT_FAILURE, Program};
-use super::settle::SERVE_LIMIT;
 use super::world::World;
 
 /// A backup of either kind, and what a cluster that is restored from it must contain.
