@@ -18,7 +18,7 @@ use lab::drive::{End, Interrupts, Listener, Outcome, Plan, drive};
 use super::Bug;
 use super::accusations::Story;
 use super::run::{Failure, Run, Variable, failure_of};
-use super::table::{Caught, Row};
+use super::table::{BugResult, Caught};
 use suite::Round;
 pub use suite::Suite;
 
@@ -42,7 +42,7 @@ pub fn hunt(
     suite: &Suite,
     budget: &Budget,
     interrupts: &Interrupts,
-) -> Result<Option<Row>> {
+) -> Result<Option<BugResult>> {
     let rounds = suite.rounds(bug, switches)?;
     // A failing run has to be repeated to get its story, and to look inside a Raft of the course
     // track. Bugs in our own Raft need neither.
@@ -81,7 +81,7 @@ pub fn hunt(
     let Search { caught, cpu_s, story, .. } = search;
     let accusation = story.and_then(|story| story.false_accusation(bug));
     let seeds = (pass.start - 1).min(budget.seeds);
-    Ok(Some(Row { bug: bug.clone(), caught, seeds, cpu_s, accusation }))
+    Ok(Some(BugResult { bug: bug.clone(), caught, seeds, cpu_s, accusation }))
 }
 
 /// Waits for a run that does not pass, or until the CPU time is used up.
@@ -116,7 +116,7 @@ impl Search {
         let hints =
             failed.report.iter().filter_map(|line| line.trim_start().strip_prefix("hint: "));
         caught.hints = hints.map(str::to_owned).collect();
-        caught.what = what.to_owned();
+        caught.first_line = what.to_owned();
         self.story = Story::read(&failed);
     }
 }
@@ -129,7 +129,8 @@ impl Listener for Search {
         if self.caught.is_none()
             && let Some(Failure { kind, what, hints }) = run.failure
         {
-            let mut caught = Caught { seed, test: test.name().to_owned(), kind, what, hints };
+            let mut caught =
+                Caught { seed, test: test.name().to_owned(), kind, first_line: what, hints };
             if self.wants_full_report || caught.kind == "time limit" {
                 self.read_full_report(test, &mut caught);
             }

@@ -12,7 +12,7 @@ use lab::drive::Interrupts;
 use lab::options::jobs_or_cores;
 
 use super::hunt::{Budget, Suite, hunt};
-use super::table::{self, Row};
+use super::table::{self, BugResult};
 use super::{Bug, Gallery, Planted, Raft, SCORES, all_bugs, black_box, plant};
 
 const README: &str = "maintenance/gallery/README.md";
@@ -38,7 +38,7 @@ pub fn score_tests(root: &Path, args: &Gallery, scores: &str) -> Result<bool> {
 
 struct Findings {
     /// The result for each bug.
-    rows: Vec<Row>,
+    rows: Vec<BugResult>,
     /// A line for each false accusation, and for each test that fails without any bug.
     problems: Vec<String>,
 }
@@ -91,7 +91,7 @@ struct Hunter<'a> {
 
 impl Hunter<'_> {
     /// Hunts one bug after the other and prints its result, until the user interrupts.
-    fn hunt_chosen(&self, planted: &Planted) -> Result<Vec<Row>> {
+    fn hunt_chosen(&self, planted: &Planted) -> Result<Vec<BugResult>> {
         let mut rows = Vec::new();
         for &switch in &planted.chosen {
             let mut switches = vec![switch];
@@ -110,7 +110,7 @@ impl Hunter<'_> {
     ///
     /// On a slow machine, the CPU time may run out before the right test has had its turn. So a
     /// missed bug is hunted again with only the test that has caught it before.
-    fn hunt_with_retry(&self, bug: &Bug, switches: &[usize]) -> Result<Option<Row>> {
+    fn hunt_with_retry(&self, bug: &Bug, switches: &[usize]) -> Result<Option<BugResult>> {
         let row = hunt(bug, switches, self.suite, self.budget, self.interrupts)?;
         let is_missed = row.as_ref().is_some_and(|row| row.caught.is_none());
         if is_missed && let Some((test, _seed)) = table::caught_by(self.scores, &bug.id) {
@@ -121,7 +121,7 @@ impl Hunter<'_> {
 }
 
 /// Merges new results into score.tsv, and updates their summary in the README.
-fn write_scores(root: &Path, rows: &[Row]) -> Result<()> {
+fn write_scores(root: &Path, rows: &[BugResult]) -> Result<()> {
     // Read again: a run on other bugs may have written its results meanwhile.
     let known = std::fs::read_to_string(root.join(SCORES)).unwrap_or_default();
     let records = table::merge_results(rows, &known, &all_bugs(root)?);

@@ -9,9 +9,14 @@
 //!   points = earned × (1 - late_cost)           redone when the term file's deadlines change
 //!   points = points ± manual adjustments        only in the copy that the student gets
 //! ```
+//!
+//! The *term file* has the deadlines of the course, and the *key* is the staff's secret from which
+//! the seeds of the graded runs are derived.
 
 mod describe;
 mod formats;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -64,7 +69,8 @@ impl Status {
 }
 
 /// The result of a submission. The fields are the keys of `report.json`, which later releases read,
-/// so they may be added but not renamed.
+/// so they may be added but not renamed, nested or given another type. A key that an older file
+/// lacks gets its default value, which is why an empty string stands for "none" throughout.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
@@ -87,6 +93,7 @@ pub struct Report {
     pub release: String,
 
     // The grade.
+    /// The result of the computation at the top of this file.
     pub points: f64,
     pub max_points: f64,
     /// Points that broken rules have cost.
@@ -97,7 +104,7 @@ pub struct Report {
     pub late_days: u64,
     /// The share of the points that further days have cost, from 0 to 1.
     pub late_cost: f64,
-    /// The sentence that explains both; empty if it was on time.
+    /// Explains `late_days` and `late_cost` to the student; empty if the submission was on time.
     pub late: String,
     /// The points before the late penalty, if that has changed since the tests ran.
     pub points_before_late: Option<f64>,
@@ -144,6 +151,7 @@ pub struct Report {
     pub tests: Vec<Scored>,
     /// Maps each failed test to the page that shows its first failing run.
     pub pictures: BTreeMap<String, String>,
+    /// CPU seconds of all runs of all tests.
     pub cpu_s: f64,
     /// Wall-clock seconds of the build.
     pub build_s: f64,
@@ -175,10 +183,9 @@ impl Report {
 
     /// Computes the points and the CPU time from the tests.
     pub fn add_up(&mut self) {
-        // Forget the previous points, on which `earned` would otherwise fall back.
-        self.points = 0.0;
+        let earned = if self.tests.is_empty() { 0.0 } else { self.test_points_less_costs() };
+        self.points = penalty::points_after(earned, self.late_cost);
         self.points_before_late = None;
-        self.points = penalty::points_after(self.earned(), self.late_cost);
         self.cpu_s = self.tests.iter().flat_map(|test| &test.runs).map(|run| run.cpu_s).sum();
     }
 
@@ -187,11 +194,17 @@ impl Report {
         if let Some(points) = self.points_before_late {
             return points;
         }
-        // Without tests to add up, undo the penalty.
+        // A report without its tests has only the final points, so work backwards from those.
         if self.tests.is_empty() && self.late_cost < 1.0 {
             return self.points / (1.0 - self.late_cost);
         }
-        (self.tests.iter().map(|test| test.points).sum::<f64>() - self.costs).max(0.0)
+        self.test_points_less_costs()
+    }
+
+    /// What remains of the tests' points after the deductions for broken rules.
+    fn test_points_less_costs(&self) -> f64 {
+        let test_points: f64 = self.tests.iter().map(|test| test.points).sum();
+        (test_points - self.costs).max(0.0)
     }
 
     /// The student, or the members of the team.
@@ -263,94 +276,5 @@ impl Report {
         self.all_notes()
             .filter(|note| notes::needs_review(note))
             .map(|note| note.replace('\n', " "))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::formats::{gradescope, junit, page};
-    use super::*;
-    use crate::grade::scoring::session::{Graded, RunSpec};
-
-    const SECRET: u64 = 9_573_572_580_411_467_792;
-
-    /// A report with one test, which has failed under a secret and a public seed.
-    fn report() -> Report {
-        let run = |seed: u64, public| Graded {
-            spec: RunSpec { seed, public, twice: false },
-            verdict: "fail".to_owned(),
-            cause: "deadlock".to_owned(),
-            what: format!("deadlock (seed {seed}): Vec<u8> & \"all\" \u{1b}[31m"),
-            unrepeatable: false,
-            broke_safety: false,
-            skipped: vec!["it needs our RPCs".to_owned()],
-            cpu_s: 0.5,
-        };
-        let test = Scored {
-            package: "raft".to_owned(),
-            part: "3a".to_owned(),
-            test: "re_election_3a".to_owned(),
-            points: 0.0,
-            max_points: 5.0,
-            runs: vec![run(SECRET, false), run(2, true)],
-            ..Scored::default()
-        };
-        let tests = vec![test];
-        let name = "=HYPERLINK(\"x\")".to_owned();
-        let mut report = Report { name, status: Status::Graded, tests, ..Report::default() };
-        report.add_up();
-        report
-    }
-
-    #[test]
-    fn students_do_not_see_secret_seeds() {
-        let report = report();
-        for text in [page(&report), junit(&report), gradescope(&report).to_string()] {
-            assert!(!text.contains(&SECRET.to_string()), "{text}");
-            let repeat = "repeat with: cargo lab test 3a --test re_election_3a --seed 2";
-            assert!(text.contains(repeat), "{text}");
-        }
-        assert_eq!(report.cpu_s, 1.0);
-    }
-
-    #[test]
-    fn a_skipped_check_is_named_once() {
-        assert_eq!(page(&report()).matches("not checked: it needs our RPCs").count(), 1);
-    }
-
-    #[test]
-    fn broken_rules_are_deducted_before_the_late_penalty_and_stop_at_zero() {
-        let mut report = Report { costs: 1.0, late_cost: 0.25, ..report() };
-        report.tests[0].points = 5.0;
-        report.add_up();
-        assert_eq!((report.earned(), report.points), (4.0, 3.0));
-
-        report.costs = 6.0;
-        report.add_up();
-        assert_eq!(report.points, 0.0);
-    }
-
-    #[test]
-    fn a_second_grading_names_what_differs() {
-        let before = report();
-        assert_eq!(before.differences(&before), "");
-        let mut after = before.clone();
-        after.points = 2.5;
-        after.tests[0].runs[1].verdict = "pass".to_owned();
-        let expected = "  re_election_3a seed 2: fail before, and now pass\n  before: 0.00 of 0.00 \
-                        points, graded, by \n";
-        assert_eq!(after.differences(&before), expected);
-    }
-
-    #[test]
-    fn names_and_reports_are_only_text() {
-        let report = report();
-        for text in [page(&report), junit(&report)] {
-            assert!(text.contains("Vec&lt;u8&gt; &amp; &quot;all&quot; \u{fffd}[31m"), "{text}");
-        }
-        let results = gradescope(&report);
-        for format in ["output_format", "test_output_format", "test_name_format"] {
-            assert_eq!(results[format], "text");
-        }
     }
 }
