@@ -53,9 +53,13 @@ impl Reason {
     }
 }
 
-/// The message about a variable that a rule does not take.
-enum Objection {
-    /// The command still does what the user has meant.
+/// What a rule makes of a variable on make's command line.
+enum Verdict {
+    /// It sets an option of the command.
+    Applies,
+    /// It is meant for a program that reads it from the environment.
+    ForEnvironment,
+    /// It sets no option, but the command still does what the user has meant.
     Remark(String),
     /// The command would do something else than the user expects.
     Mistake(String),
@@ -131,10 +135,11 @@ pub(crate) fn variables(
     let mut candidates = defaults;
     candidates.extend(environment::read(rule.name));
     for variable in &invocation.typed {
-        if rule.takes(variable) {
-            candidates.push(variable.clone());
-        } else {
-            rule.reject(variable)?;
+        match rule.judge(variable) {
+            Verdict::Applies => candidates.push(variable.clone()),
+            Verdict::ForEnvironment => {}
+            Verdict::Mistake(message) if rule.reason == Reason::OnlyGoal => return Err(message),
+            Verdict::Mistake(message) | Verdict::Remark(message) => eprintln!("warning: {message}"),
         }
     }
     candidates.extend(invocation.parts_as_variable(&rule)?);
@@ -169,56 +174,50 @@ fn without_aliases(
 
 impl Rule<'_> {
     /// The user may set every option, except for the part if the recipe names one.
-    fn leaves_to_user(&self, option: &Arg) -> bool {
+    fn user_may_set(&self, option: &Arg) -> bool {
         self.part.is_none() || option.get_long() != Some("lab")
     }
 
     /// Whether the variable stands for an option that the user may set.
     fn has_option_for(&self, variable: &Variable) -> bool {
-        variable.option(self.command).is_some_and(|option| self.leaves_to_user(option))
+        variable.option(self.command).is_some_and(|option| self.user_may_set(option))
     }
 
-    /// Whether a variable from make's command line applies to this rule.
-    ///
-    /// The variables of a calling make are trusted no more than those of the environment. For
-    /// example, its `LAB` must not reduce `make test` to one part.
-    fn takes(&self, variable: &Variable) -> bool {
-        self.has_option_for(variable)
-            && (self.reason != Reason::Called || environment::rule_takes(self.name, &variable.name))
-    }
+    /// Decides what becomes of a variable that the user has typed.
+    fn judge(&self, variable: &Variable) -> Verdict {
+        let is_option = self.has_option_for(variable);
+        // The variables of a calling make are trusted no more than those of the environment. For
+        // example, its `LAB` must not reduce `make test` to one part.
+        let is_trusted =
+            self.reason != Reason::Called || environment::rule_takes(self.name, &variable.name);
 
-    /// Refuses a variable that the rule does not take, or warns of it.
-    fn reject(&self, variable: &Variable) -> Result<(), String> {
-        if PROGRAM_PREFIXES.iter().any(|start| variable.name.starts_with(start)) {
-            return Ok(());
-        }
-        match self.objection_to(variable) {
-            Objection::Mistake(message) if self.reason == Reason::OnlyGoal => Err(message),
-            Objection::Mistake(message) | Objection::Remark(message) => {
-                eprintln!("warning: {message}");
-                Ok(())
-            }
-        }
-    }
-
-    /// Explains why the rule does not take a variable, and decides how serious that is.
-    fn objection_to(&self, variable: &Variable) -> Objection {
-        let name = &variable.name;
-        let accepted = list_variables(self.command, |option| self.leaves_to_user(option));
-        let takes = format!("`make {}` takes {accepted}", self.name);
-
-        if self.has_option_for(variable) {
-            Objection::Remark(format!(
+        if is_option && is_trusted {
+            Verdict::Applies
+        } else if PROGRAM_PREFIXES.iter().any(|start| variable.name.starts_with(start)) {
+            Verdict::ForEnvironment
+        } else if is_option {
+            Verdict::Remark(format!(
                 "{variable} has no effect, because it may belong to the caller"
             ))
-        } else if self.is_harmless(variable) {
-            Objection::Remark(format!("{variable} has no effect: {takes}"))
-        } else if variable.option(self.command).is_some() || environment::is_option(name) {
-            Objection::Mistake(format!("{variable} does not apply: {takes}"))
-        } else if let Some(misspelling) = variable.misspelling(self.command) {
-            Objection::Mistake(misspelling)
         } else {
-            Objection::Remark(format!(
+            self.judge_unsupported(variable)
+        }
+    }
+
+    /// Decides how serious it is that the rule has no option for a variable, and explains it.
+    fn judge_unsupported(&self, variable: &Variable) -> Verdict {
+        let name = &variable.name;
+        let accepted = list_variables(self.command, |option| self.user_may_set(option));
+        let takes = format!("`make {}` takes {accepted}", self.name);
+
+        if self.is_harmless(variable) {
+            Verdict::Remark(format!("{variable} has no effect: {takes}"))
+        } else if variable.option(self.command).is_some() || environment::is_option(name) {
+            Verdict::Mistake(format!("{variable} does not apply: {takes}"))
+        } else if let Some(misspelling) = variable.misspelling(self.command) {
+            Verdict::Mistake(misspelling)
+        } else {
+            Verdict::Remark(format!(
                 "{name} is not an option, so it only sets an environment variable"
             ))
         }

@@ -16,6 +16,12 @@ use crate::binaries::{Selection, crates};
 use crate::options::under_make;
 use crate::parts;
 
+/// Clap's id for the positional arguments, in those subcommands that select tests.
+const POSITIONAL_ID: &str = "names";
+
+/// Clap's ids for the options that say where to look for tests.
+const LOCATION_IDS: [&str; 2] = ["lab", "binary"];
+
 /// Puts `--test` before the name of a test, and adds the part that the name shows. Anything else is
 /// left for clap and the command to report.
 pub fn translate(program: &clap::Command, mut arguments: Vec<OsString>) -> Result<Vec<OsString>> {
@@ -23,20 +29,16 @@ pub fn translate(program: &clap::Command, mut arguments: Vec<OsString>) -> Resul
     if is_test_command {
         accept_foreign_spellings(&mut arguments);
     }
-    let Some(BareTest { name, has_location }) = find_bare_test(program, &arguments)? else {
-        return Ok(arguments);
-    };
+    let Some(test) = find_bare_test(program, &arguments)? else { return Ok(arguments) };
 
-    // Without a part, every crate would be built, so try to derive one from the name.
-    if !has_location {
-        if let Some(part) = part_of(&name) {
-            arguments.push(part.into());
-        } else if under_make() || resembles_a_crate(&name) {
-            // This may be a mistyped crate, for which an error is better than minutes of building.
-            return Ok(arguments);
-        } else if is_test_command {
+    let name = &test.name;
+    match test.scope() {
+        Scope::Doubtful => return Ok(arguments),
+        Scope::Derived(part) => arguments.push(part.into()),
+        Scope::AllCrates if is_test_command => {
             eprintln!("looking for tests named {name} in all crates; add a part to build less");
         }
+        Scope::AllCrates | Scope::Given => {}
     }
 
     let position = arguments.iter().rposition(|argument| argument == name.as_str());
@@ -61,13 +63,39 @@ struct BareTest {
     has_location: bool,
 }
 
+/// Where to look for a [`BareTest`].
+enum Scope {
+    /// The command line already says where.
+    Given,
+    /// In this part, which the name of the test shows.
+    Derived(&'static str),
+    AllCrates,
+    /// Nowhere: the word may be a mistyped crate, for which an error is better than minutes of
+    /// building.
+    Doubtful,
+}
+
+impl BareTest {
+    /// Chooses the narrowest scope, because every crate in it has to be built.
+    fn scope(&self) -> Scope {
+        if self.has_location {
+            Scope::Given
+        } else if let Some(part) = part_of(&self.name) {
+            Scope::Derived(part)
+        } else if under_make() || resembles_a_crate(&self.name) {
+            Scope::Doubtful
+        } else {
+            Scope::AllCrates
+        }
+    }
+}
+
 /// Finds the word that is neither a part nor a crate. Fails if several tests are named.
 fn find_bare_test(program: &clap::Command, arguments: &[OsString]) -> Result<Option<BareTest>> {
     let Some(matches) = parse_subcommand(program, arguments) else { return Ok(None) };
+    // An error from clap only means that this subcommand has no such argument.
     let is_given = |option| matches.try_contains_id(option).unwrap_or(false);
-
-    // `names` holds the positional arguments, in those subcommands that select tests.
-    let words = matches.try_get_many::<String>("names").ok().flatten().unwrap_or_default();
+    let words = matches.try_get_many::<String>(POSITIONAL_ID).ok().flatten().unwrap_or_default();
     let (locations, tests): (Vec<String>, Vec<String>) =
         words.cloned().partition(|word| is_part_or_crate(word));
     let Some(name) = tests.first() else { return Ok(None) };
@@ -75,7 +103,7 @@ fn find_bare_test(program: &clap::Command, arguments: &[OsString]) -> Result<Opt
         bail!("{name} is no part or crate, and only one name of a test can be given");
     }
 
-    let has_location = !locations.is_empty() || is_given("lab") || is_given("binary");
+    let has_location = !locations.is_empty() || LOCATION_IDS.into_iter().any(is_given);
     Ok(Some(BareTest { name: name.clone(), has_location }))
 }
 

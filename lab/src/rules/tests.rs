@@ -13,6 +13,9 @@ fn broken_rules(source: &str) -> Vec<Rule> {
     findings(source).into_iter().map(|finding| finding.rule).collect()
 }
 
+/// Each line resembles a violation without being one. There are forbidden words in comments and
+/// strings, harmless items of restricted modules, variables named like modules, a `#[path]` within
+/// the submission, environment variables for debugging, and macros that build no forbidden name.
 #[test]
 fn ordinary_code_is_allowed() {
     let source = r#"
@@ -41,8 +44,9 @@ fn ordinary_code_is_allowed() {
     assert_eq!(findings(source), []);
 }
 
-#[test]
-fn a_static_that_never_changes_is_allowed() {
+/// The rules that the declaration of a static breaks. It may use the immutable types `Kind` and
+/// `Row`, and also `Count` and `Plain`, which hide an atomic in a field and behind an alias.
+fn rules_broken_by(declaration: &str) -> Vec<Rule> {
     let types = "
         pub enum Kind { Vote(u32), #[default] Append { prev: Option<u64> }, None = 3 }
         #[derive(Clone)]
@@ -51,8 +55,11 @@ fn a_static_that_never_changes_is_allowed() {
         use std::sync::atomic::AtomicU64 as Plain;
         fn f(x: u8) -> u64 { x as u64 }
     ";
-    let rules_broken_by = |declaration: &str| broken_rules(&format!("{types}\n{declaration}"));
+    broken_rules(&format!("{types}\n{declaration}"))
+}
 
+#[test]
+fn a_static_that_never_changes_is_allowed() {
     for constant in [
         "static ROLES: [&str; 3] = [\"follower\", \"candidate\", \"leader\"];",
         "pub static ROWS: &[Row<'static, u8>] = &[];",
@@ -61,25 +68,33 @@ fn a_static_that_never_changes_is_allowed() {
     ] {
         assert_eq!(rules_broken_by(constant), [], "{constant}");
     }
+}
 
-    // A cell that is set once only earns a remark, provided that its content is immutable.
+#[test]
+fn an_immutable_value_that_is_set_once_only_earns_a_remark() {
     for once in [
         "static VERBOSE: std::sync::OnceLock<bool> = OnceLock::new();",
         "static NAMES: LazyLock<Vec<String>> = LazyLock::new(names);",
     ] {
         assert_eq!(rules_broken_by(once), [Rule::Once], "{once}");
     }
+}
 
-    // These can change, or have a type that the search cannot see through.
+#[test]
+fn a_static_that_may_change_is_rejected() {
     for shared in [
+        // Openly mutable.
         "static mut TERM: u64 = 0;",
         "static COUNT: AtomicU64 = AtomicU64::new(0);",
+        // An atomic in a field, behind an alias, or as a type argument.
         "static COUNT: Count = Count { total: AtomicU64::new(0) };",
         "static COUNT: Plain = Plain::new(0);",
         "static ROWS: Row<'static, AtomicU64> = x();",
+        // Many cells, or a lock in a cell, can record more than one change.
         "static LOG: [OnceLock<u64>; 1000] = [const { OnceLock::new() }; 1000];",
         "static LOG: OnceLock<Vec<OnceLock<u64>>> = OnceLock::new();",
         "static STATE: OnceLock<labrt::Mutex<u64>> = OnceLock::new();",
+        // The search cannot see through these types.
         "macro_rules! m { ($T:ty) => { static X: $T = x(); } }",
         "static X: M!() = x();",
         "static X: &dyn T = &COUNT;",
@@ -91,6 +106,7 @@ fn a_static_that_never_changes_is_allowed() {
 #[test]
 fn each_rule_finds_its_names() {
     for (source, rule) in [
+        // Code that the compiler or the search cannot check.
         ("fn f() { unsafe { g() } }", Rule::Unsafe),
         ("const X: &str = include_str!(\"/etc/passwd\");", Rule::Include),
         ("include!(\"../../solution.rs\");", Rule::Include),
@@ -98,6 +114,7 @@ fn each_rule_finds_its_names() {
         ("#[path = \"/x.rs\"] mod x;", Rule::Path),
         ("#[cfg_attr(all(), path = \"../../x.rs\")] mod x;", Rule::Path),
         ("m!(path = \"../../x.rs\");", Rule::Path),
+        // Access to the machine on which the tests run.
         ("fn f() { std::process::Command::new(\"sh\"); }", Rule::Processes),
         ("fn f() { std::process::exit(0) }", Rule::Exit),
         ("fn f() { std::env::var(\"LAB_SEED\"); }", Rule::Environment),
@@ -106,20 +123,24 @@ fn each_rule_finds_its_names() {
         ("use std::{fmt, fs::{self, File}};", Rule::Files),
         ("use std::io::{self, Write}; fn f() { io::stdin(); }", Rule::Files),
         ("use std::net::TcpStream;", Rule::Network),
+        // Scheduling and time that the simulator does not control.
         ("fn f() { std::thread::spawn(|| ()); }", Rule::Threads),
         ("use std::thread; fn f() { thread::spawn(|| ()); }", Rule::Threads),
         ("use std::thread; fn f() { thread::sleep(x); }", Rule::Locks),
         ("use std::sync::*;", Rule::Locks),
         ("use std::sync::{Arc, Mutex};", Rule::Locks),
         ("use std::time::Instant;", Rule::Clocks),
+        // State that outlives a server, and the controls of the test framework.
         ("std::thread_local! { }", Rule::Statics),
         ("fn f() { std::panic::set_hook(h); }", Rule::Hooks),
         ("use std::panic; fn f() { panic::set_hook(h); }", Rule::Hooks),
         ("use labrt::{now, sim::Config};", Rule::Threads),
         ("fn f() { labrt::mark::counts(); }", Rule::Statics),
+        // Other sources of runs that a seed does not repeat.
         ("use std::collections::HashMap;", Rule::HashOrder),
         ("fn f() { parking_lot::Mutex::new(1); }", Rule::Locks),
         ("fn f() { labrt::spawn(move || async { g() }); }", Rule::Async),
+        // Source that cannot be searched.
         ("fn f( {", Rule::Unreadable),
     ] {
         assert_eq!(broken_rules(source), [rule], "{source}");
@@ -129,22 +150,27 @@ fn each_rule_finds_its_names() {
 #[test]
 fn nothing_hides_a_name() {
     for source in [
+        // The standard library under another name, or under none.
         "use std as s; fn f() { s::process::exit(0) }",
         "use ::std::*;",
         "use std::{self as s};",
         "extern crate std as s;",
+        // A macro assembles the name from pieces.
         "macro_rules! m { ($a:ident) => { std::$a::exit(0) } } m!(process);",
         "macro_rules! m { ($a:ident) => { $a::process::exit(0) } } m!(std);",
         "macro_rules! m { ($a:ident) => { $a!(\"x\") } } m!(include);",
         "use std::io; macro_rules! m { ($a:ident) => { $a::stdin() } } m!(io);",
         "use std::process; macro_rules! m { ($s:tt) => { process $s Command } } m!(::);",
+        // A module is renamed, or reached through another one.
         "use std::process as p; fn f() { p::Command::new(0) }",
         "use std::process::{self as p}; fn f() { p::Command::new(0) }",
         "use std::process; use process as p; fn f() { p::Command::new(0) }",
         "use std::{env, io}; fn f() { crate::a::io::stdin() }",
+        // Raw identifiers, a path in a string, and the re-exports of another crate.
         "fn f() { r#std::r#process::Command::new(0) }",
         "#[derive(Deserialize)] struct S { #[serde(default = \"std::fs::f\")] x: u32 }",
         "fn f() { serde::__private::x() }",
+        // The runtime or a forbidden macro is renamed.
         "use labrt as l;",
         "use include as i;",
     ] {

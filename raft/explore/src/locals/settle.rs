@@ -20,6 +20,17 @@ use super::{
 };
 use crate::server::Server;
 
+/// One direction of the connection between two servers.
+#[derive(Clone, Copy)]
+struct Link {
+    /// The number of the sending server, to which replies are addressed.
+    sender: usize,
+    /// The state of the receiving server.
+    receiver: CoreId,
+    /// The messages that have been sent in this direction.
+    messages: SetId,
+}
+
 impl<S: Server, const N: usize> Locals<S, N> {
     /// Merges states that differ only in messages between two servers. Returns the local states
     /// that replace those of `a` and `b`.
@@ -31,20 +42,23 @@ impl<S: Server, const N: usize> Locals<S, N> {
         let mut local_a = self.local(a.local);
         let mut local_b = self.local(b.local);
 
+        let mut a_to_b =
+            Link { sender: a.number, receiver: local_b.core, messages: local_a.sent[b.number] };
+        let mut b_to_a =
+            Link { sender: b.number, receiver: local_a.core, messages: local_b.sent[a.number] };
+
         // A reply may cause a further one, so repeat until neither set grows.
-        let mut a_to_b = local_a.sent[b.number];
-        let mut b_to_a = local_b.sent[a.number];
         loop {
-            let before = (a_to_b, b_to_a);
-            b_to_a = self.with_quiet_replies(a_to_b, local_b.core, b_to_a, a.number);
-            a_to_b = self.with_quiet_replies(b_to_a, local_a.core, a_to_b, b.number);
-            if (a_to_b, b_to_a) == before {
+            let before = (a_to_b.messages, b_to_a.messages);
+            b_to_a.messages = self.with_quiet_replies(b_to_a.messages, a_to_b);
+            a_to_b.messages = self.with_quiet_replies(a_to_b.messages, b_to_a);
+            if (a_to_b.messages, b_to_a.messages) == before {
                 break;
             }
         }
 
-        local_a.sent[b.number] = self.with_substitutes(a_to_b, local_b.core, a.number);
-        local_b.sent[a.number] = self.with_substitutes(b_to_a, local_a.core, b.number);
+        local_a.sent[b.number] = self.with_substitutes(a_to_b);
+        local_b.sent[a.number] = self.with_substitutes(b_to_a);
         let settled = (self.intern_local(local_a), self.intern_local(local_b));
         self.settled.insert(pair, settled);
         settled
@@ -59,22 +73,17 @@ impl<S: Server, const N: usize> Locals<S, N> {
     ) -> Option<Rc<[Envelope]>> {
         // If the message causes a violation, leave it as a step for the search to report.
         let effect = self.effect(receiver, Input::Received(message)).ok()?;
+        // `torn` has the states that a crash in the middle of saving could leave behind.
         let is_unchanged = effect.core == receiver && effect.torn.is_empty();
         let only_replies = effect.sent.iter().all(|sent| usize::from(sent.to) == sender);
         (is_unchanged && only_replies).then_some(effect.sent)
     }
 
-    /// Returns `sent` plus the server's replies to those messages in `incoming` that do not change
-    /// its state.
-    fn with_quiet_replies(
-        &mut self,
-        incoming: SetId,
-        core: CoreId,
-        mut sent: SetId,
-        sender: usize,
-    ) -> SetId {
-        for &id in Rc::clone(self.sets.shared(incoming)).iter() {
-            let Some(replies) = self.quiet_replies(core, id, sender) else { continue };
+    /// Returns `sent` plus the replies to the quiet messages of `incoming`.
+    fn with_quiet_replies(&mut self, mut sent: SetId, incoming: Link) -> SetId {
+        let Link { sender, receiver, messages } = incoming;
+        for &id in Rc::clone(self.sets.shared(messages)).iter() {
+            let Some(replies) = self.quiet_replies(receiver, id, sender) else { continue };
             for reply in replies.iter() {
                 sent = self.with_message(sent, reply.message);
             }
@@ -82,11 +91,11 @@ impl<S: Server, const N: usize> Locals<S, N> {
         sent
     }
 
-    /// Keeps the messages of a set that can still change their receiver, and replaces the others
+    /// Keeps the messages of a link that can still change their receiver, and replaces the others
     /// with their substitutes.
-    fn with_substitutes(&mut self, set: SetId, receiver: CoreId, sender: usize) -> SetId {
+    fn with_substitutes(&mut self, Link { sender, receiver, messages }: Link) -> SetId {
         let mut reduced = EMPTY_SET;
-        for &id in Rc::clone(self.sets.shared(set)).iter() {
+        for &id in Rc::clone(self.sets.shared(messages)).iter() {
             let stays_quiet = self.cores.get(receiver).is_done_with(self.messages.get(id))
                 && self.quiet_replies(receiver, id, sender).is_some();
             let kept = if stays_quiet { self.substitute_for(receiver, id) } else { Some(id) };
@@ -97,18 +106,16 @@ impl<S: Server, const N: usize> Locals<S, N> {
         reduced
     }
 
-    /// [`Server::rest_of`], in terms of ids.
+    /// The canonical message that replaces one which will stay quiet: for example, a request of
+    /// term 0 for any stale request. `None` means that the message can be dropped, because even
+    /// the replies to it no longer matter.
     pub(crate) fn substitute_for(
         &mut self,
         receiver: CoreId,
         message: MessageId,
     ) -> Option<MessageId> {
         let substitute = self.cores.get(receiver).rest_of(self.messages.get(message))?;
-        Some(
-            self.intern_message(
-                substitute,
-                MessageOrigin::Substitute { receiver, original: message },
-            ),
-        )
+        let origin = MessageOrigin::Substitute { receiver, original: message };
+        Some(self.intern_message(substitute, origin))
     }
 }
