@@ -171,13 +171,13 @@ fn read_jepsen(
     renames: &Renames,
     notes: &mut Notes,
 ) -> Result<Records, Error> {
-        let text = read_text(from, InvalidUtf8::Replace)?;
-        if let Some(offset) = text.find(char::REPLACEMENT_CHARACTER) {
-            notes.add("bytes that are not UTF-8", 1 + count_newlines(&text[..offset]));
-        }
-        let events = parse_events(&text, notes)?;
-
-        // Free the text first, so that it is not in memory together with the records.
-        drop(text);
-        events::into_records(events, renames, notes)
+    let text = read_text(from, InvalidUtf8::Replace)?;
+    if let Some(offset) = text.find(char::REPLACEMENT_CHARACTER) {
+        notes.add("bytes that are not UTF-8", 1 + count_newlines(&text[..offset]));
     }
+    let events = parse_events(&text, notes)?;
+
+    // Free the text first, so that it is not in memory together with the records.
+    drop(text);
+    events::into_records(events, renames, notes)
+}
