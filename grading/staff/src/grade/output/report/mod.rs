@@ -70,7 +70,7 @@ impl Status {
 
 /// The result of a submission. The fields are the keys of `report.json`, which later releases read,
 /// so they may be added but not renamed, nested or given another type. A key that an older file
-/// lacks gets its default value, which is why an empty string stands for "none" throughout.
+/// lacks gets its default value. In the text fields, an empty string stands for "none".
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
