@@ -156,7 +156,7 @@ impl Clusters {
 
     /// Adds a compare-and-set that did not find the value of the cluster `expected`.
     pub(super) fn add_failed_compare(&mut self, expected: ClusterId, span: Span) {
-        self.failed_compares.push(Insertion { span, excluded: Some(expected) });
+        self.failed_compares.push(Insertion { span, excluded: Some(expected as u32) });
     }
 
     /// Adds a write that returned, but whose value was never read.

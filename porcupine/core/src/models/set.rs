@@ -89,17 +89,18 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for Set<V> {
         input: &Input<V>,
         output: Option<&Output<V>>,
     ) -> Step<BTreeSet<V>> {
-        if output.is_some_and(|output| !is_correct_answer(state, input, output)) {
+        let is_member = input.value().is_some_and(|value| state.contains(value));
+        if output.is_some_and(|output| !is_correct_answer(state, is_member, input, output)) {
             return Step::Illegal;
         }
 
         match input {
-            Input::Add(value) if !state.contains(value) => {
+            Input::Add(value) if !is_member => {
                 let mut next_state = state.clone();
                 next_state.insert(value.clone());
                 Step::To(next_state)
             }
-            Input::Remove(value) if state.contains(value) => {
+            Input::Remove(value) if is_member => {
                 let mut next_state = state.clone();
                 next_state.remove(value);
                 Step::To(next_state)
@@ -190,13 +191,19 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for Set<V> {
     }
 }
 
-/// Whether a set with these `members` may answer `input` with `output`.
-fn is_correct_answer<V: Ord>(members: &BTreeSet<V>, input: &Input<V>, output: &Output<V>) -> bool {
+/// Whether a set with these `members` may answer `input` with `output`. `is_member` says whether it
+/// has the input's value, which the caller looks up only once.
+fn is_correct_answer<V: Ord>(
+    members: &BTreeSet<V>,
+    is_member: bool,
+    input: &Input<V>,
+    output: &Output<V>,
+) -> bool {
     match (input, output) {
         (Input::Add(_) | Input::Remove(_), Output::Done) => true,
-        (Input::Add(value), Output::Changed(changed)) => *changed != members.contains(value),
-        (Input::Remove(value), Output::Changed(changed)) => *changed == members.contains(value),
-        (Input::Contains(value), Output::Is(is_member)) => *is_member == members.contains(value),
+        (Input::Add(_), Output::Changed(changed)) => *changed != is_member,
+        (Input::Remove(_), Output::Changed(changed)) => *changed == is_member,
+        (Input::Contains(_), Output::Is(found)) => *found == is_member,
         (Input::Members, Output::Members(seen)) => seen == members,
         _ => false,
     }

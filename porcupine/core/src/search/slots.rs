@@ -56,7 +56,7 @@ impl<const N: usize> Slots<N> {
     }
 
     /// Puts an operation into the first free slot, and notes its link to another one, if any.
-    #[inline]
+    #[inline(always)]
     pub(super) fn allocate(
         &mut self,
         operation: usize,

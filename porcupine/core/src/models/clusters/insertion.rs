@@ -20,8 +20,9 @@ use crate::decide::{NotAccepted, Partition};
 /// An operation that belongs to no cluster, and is inserted once the clusters are ordered.
 pub(super) struct Insertion {
     pub(super) span: Span,
-    /// For a failed compare-and-set, the cluster of the value that it did not find.
-    pub(super) excluded: Option<ClusterId>,
+    /// For a failed compare-and-set, the cluster of the value that it did not find. It is stored
+    /// in 32 bits to save memory.
+    pub(super) excluded: Option<u32>,
 }
 
 /// A point in the order at which operations can be inserted.
@@ -66,7 +67,7 @@ impl Clusters {
     /// compare-and-set. It should then have succeeded, in any order of the clusters.
     fn should_have_succeeded(&self, compare: &Insertion) -> bool {
         let Insertion { span: operation, excluded: Some(id) } = *compare else { return false };
-        let cluster = &self.clusters[id];
+        let cluster = &self.clusters[id as ClusterId];
         let next_write = cluster.next.map_or(Span::EMPTY, |next| self.clusters[next].write_span());
         let began_before = cluster.span().first_end < operation.last_call;
         let ended_after = operation.first_end < cluster.reads.union(next_write).last_call;
@@ -135,7 +136,7 @@ fn earliest_gap(operation: &Insertion, gaps: &[Gap], min_gap: usize) -> Option<u
 
     // It must follow everything that returned before its call.
     let mut index = gaps.partition_point(|gap| gap.first_end_after < call).max(min_gap);
-    if operation.excluded == Some(gaps.get(index)?.cluster) {
+    if operation.excluded == Some(gaps.get(index)?.cluster as u32) {
         index += 1;
     }
 

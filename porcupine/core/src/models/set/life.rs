@@ -165,21 +165,22 @@ impl Life {
                 has_conflict |= instants.require_order(read, end)? == Fit::Conflict;
             }
         }
-        if has_conflict { Err(NotAccepted::Illegal) } else { Ok(Endpoints { begin, end }) }
+        if has_conflict { Err(NotAccepted::Illegal) } else { Ok(Endpoints { begin: begin as u32 }) }
     }
 }
 
 /// The instants at which a life begins and ends.
 #[derive(Clone, Copy)]
 pub(super) struct Endpoints {
-    begin: InstantId,
-    end: InstantId,
+    /// The first instant. The second has the next number, and is not stored, to save memory.
+    begin: u32,
 }
 
 impl Endpoints {
     /// The constraint that `read`, which misses the value, comes before or after the life.
     pub(super) fn exclude(self, read: InstantId) -> Choice {
-        Choice { read, begin: self.begin, end: self.end }
+        let begin = self.begin as InstantId;
+        Choice { read, begin, end: begin + 1 }
     }
 }
 
