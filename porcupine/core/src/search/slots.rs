@@ -134,7 +134,7 @@ impl<const N: usize> Slots<N> {
 
     /// Whether the operation in `slot` must let an earlier twin take effect first. An operation
     /// that `configuration` needs does not wait for an optional twin, which may never come.
-    #[inline]
+    #[inline(always)]
     pub(super) fn yields_to_twin(&self, slot: usize, configuration: &Configuration<N>) -> bool {
         let live_twins = self.occupants[slot].earlier_twins.and(&configuration.live);
         if configuration.needs.contains(slot) {
