@@ -56,6 +56,16 @@ fn a_worker_that_leaves_a_job_and_waits_again_is_woken_again() {
             let ready = worker.wait_until(labrt::now() + WAKE_UP_TIME, Query::Ready);
             assert_eq!(ready, Ok(1), "a job is ready, and a worker that waits again is not woken");
         }
+
+        // With a near deadline, the clerk soon asks a second time, which can hide a missed wake-up.
+        // With a distant one, the leader holds the first call.
+        for _ in 0..3 {
+            let began = labrt::now();
+            let ready = worker.wait_until(began + Duration::from_secs(10), Query::Ready);
+            let waited = labrt::now() - began;
+            assert!(waited <= WAKE_UP_TIME, "a job is ready, but a worker has waited {waited:?}");
+            assert_eq!(ready, Ok(1), "the number of jobs that are ready");
+        }
         harness.end();
     });
 }
