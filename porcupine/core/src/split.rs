@@ -125,10 +125,14 @@ impl<'a> Partitions<'a> {
         {
             return 0;
         }
-        *self.index_by_name.entry(name).or_insert_with_key(|name| {
-            self.builders.push(TimelineBuilder::new(name.clone(), self.times_of));
-            self.builders.len() - 1
-        })
+        if let Some(&index) = self.index_by_name.get(&name) {
+            return index;
+        }
+
+        let index = self.builders.len();
+        self.builders.push(TimelineBuilder::new(name.clone(), self.times_of));
+        self.index_by_name.insert(name, index);
+        index
     }
 
     fn into_timelines(mut self) -> Vec<Timeline> {
