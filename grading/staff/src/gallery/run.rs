@@ -28,6 +28,8 @@ pub fn paper_rules() -> Variable {
 /// One run of a test.
 pub struct Run {
     pub cpu_s: f64,
+    /// The simulator's task switches: a measure of work that is the same on every machine.
+    pub switches: u64,
     /// `None` if the run has passed.
     pub failure: Option<Failure>,
 }
@@ -44,13 +46,14 @@ impl Run {
     pub fn from_outcome(outcome: Outcome) -> Run {
         let run = outcome.run;
         let cpu_s = run.cpu_s.unwrap_or(run.wall_s);
+        let switches = run.switches;
         if run.verdict == "pass" {
-            return Run { cpu_s, failure: None };
+            return Run { cpu_s, switches, failure: None };
         }
 
         let kind = run.kind.unwrap_or(run.verdict);
         let failure = Failure { kind, what: run.what.unwrap_or_default(), hints: run.hints };
-        Run { cpu_s, failure: Some(failure) }
+        Run { cpu_s, switches, failure: Some(failure) }
     }
 }
 
@@ -58,6 +61,12 @@ impl Run {
 #[derive(Default)]
 pub struct Runs {
     pub finished: Vec<(Test, Run)>,
+}
+
+impl Runs {
+    pub fn all_passed(&self) -> bool {
+        self.finished.iter().all(|(_, run)| run.failure.is_none())
+    }
 }
 
 impl Listener for Runs {

@@ -87,7 +87,7 @@ impl Suite {
     /// Keeps the tests that have passed quickly enough, and sorts them.
     fn from_runs(runs: Runs) -> Suite {
         let mut suite = Suite::default();
-        for (test, Run { cpu_s, failure }) in runs.finished {
+        for (test, Run { cpu_s, failure, .. }) in runs.finished {
             if let Some(Failure { what, .. }) = failure {
                 suite.broken.push(format!("{} fails without any bug: {what}", test.name()));
             } else if cpu_s <= MAX_RUN_S {

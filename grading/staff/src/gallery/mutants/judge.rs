@@ -29,6 +29,8 @@ struct Probe {
     test: Test,
     passed: bool,
     took: Duration,
+    /// How often the simulator has switched between tasks; 0 for a test that is no lab test.
+    task_switches: u64,
     /// The mutants that would have changed something in this run.
     differing: BTreeSet<usize>,
     /// The mutants that would not compile without their switch.
@@ -39,8 +41,10 @@ impl Probe {
     fn run(test: &Test, interrupts: &Interrupts) -> Result<Probe> {
         let notes = tempfile::NamedTempFile::new()?;
         let began = labrt::now();
-        let passed = passes(test, (switch::NOTES, notes.path().display().to_string()), interrupts)?;
+        let runs = run_once(test, (switch::NOTES, notes.path().display().to_string()), interrupts)?;
         let took = began.elapsed();
+        let passed = runs.all_passed();
+        let task_switches = runs.finished.iter().map(|(_, run)| run.switches).sum();
 
         // Each line has a mutant's number, after a prefix if that mutant is invalid.
         let notes = std::fs::read_to_string(&notes)?;
@@ -49,7 +53,7 @@ impl Probe {
             .lines()
             .filter_map(|line| line.strip_prefix(switch::INVALID)?.parse().ok())
             .collect();
-        Ok(Probe { test: test.clone(), passed, took, differing, invalid })
+        Ok(Probe { test: test.clone(), passed, took, task_switches, differing, invalid })
     }
 }
 
@@ -112,8 +116,20 @@ fn probe_all(
         ensure!(options.code == Code::Libraries, "{} fails without any mutant", test.path);
         println!("{} fails without any mutant, and is left out", test.path);
     }
-    probes.sort_by_key(|probe| probe.took);
+    sort_quickest_first(&mut probes, options.code);
     Ok(probes)
+}
+
+fn sort_quickest_first(probes: &mut [Probe], code: Code) {
+    match code {
+        // The audit reads the report of the first test that fails. With measured times, its verdict
+        // would depend on the machine's load.
+        Code::Solutions => {
+            probes.sort_by_key(|probe| (probe.task_switches, probe.test.path.clone()));
+        }
+        // Many tests of the libraries run outside the simulator, so only their time is known.
+        Code::Libraries => probes.sort_by_key(|probe| probe.took),
+    }
 }
 
 /// The time after which a mutant skips its remaining tests.
@@ -144,7 +160,7 @@ fn judge(
     let began = labrt::now();
     let mut passed = 0;
     for Probe { test, .. } in tests.iter().take_while(|_| began.elapsed() < limit) {
-        if !passes(test, (switch::ACTIVE, mutant.to_string()), interrupts)? {
+        if !run_once(test, (switch::ACTIVE, mutant.to_string()), interrupts)?.all_passed() {
             return Ok(Verdict::Caught(test.clone()));
         }
         passed += 1;
@@ -153,7 +169,7 @@ fn judge(
 }
 
 /// Runs a test once, without a report.
-fn passes(test: &Test, variable: Variable, interrupts: &Interrupts) -> Result<bool> {
+fn run_once(test: &Test, variable: Variable, interrupts: &Interrupts) -> Result<Runs> {
     // Without a seed, the test takes its own, as it does for users.
     let variables = vec![variable, ("LAB_SEED", String::new())];
     let tests = std::slice::from_ref(test);
@@ -168,5 +184,43 @@ fn passes(test: &Test, variable: Variable, interrupts: &Interrupts) -> Result<bo
 
     let mut runs = Runs::default();
     ensure!(drive(&plan, interrupts, &mut runs)? == End::Complete, "interrupted");
-    Ok(runs.finished.iter().all(|(_, run)| run.failure.is_none()))
+    Ok(runs)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use super::*;
+
+    fn probe(path: &str, took_ms: u64, task_switches: u64) -> Probe {
+        let test = Test {
+            package: "kvsrv".to_owned(),
+            part: "2".to_owned(),
+            path: path.to_owned(),
+            binary: PathBuf::new(),
+            folder: PathBuf::new(),
+        };
+        Probe {
+            test,
+            passed: true,
+            took: Duration::from_millis(took_ms),
+            task_switches,
+            differing: BTreeSet::new(),
+            invalid: BTreeSet::new(),
+        }
+    }
+
+    #[test]
+    fn measured_times_order_only_the_tests_of_the_libraries() {
+        let order = |code| {
+            let mut probes =
+                [probe("short_b", 2, 10), probe("long", 1, 500), probe("short_a", 3, 10)];
+            sort_quickest_first(&mut probes, code);
+            probes.map(|probe| probe.test.path)
+        };
+
+        assert_eq!(order(Code::Solutions), ["short_a", "short_b", "long"]);
+        assert_eq!(order(Code::Libraries), ["long", "short_b", "short_a"]);
+    }
 }
