@@ -78,12 +78,13 @@ fn hold_two_locks(network: Network) {
 struct NamedLock {
     name: &'static str,
     lock: Lock<TestClerk>,
+    clerk: TestClerk,
     network: Network,
 }
 
 impl NamedLock {
     fn new(clerk: &TestClerk, name: &'static str, network: Network) -> NamedLock {
-        NamedLock { name, lock: Lock::new(clerk.clone(), name), network }
+        NamedLock { name, lock: Lock::new(clerk.clone(), name), clerk: clerk.clone(), network }
     }
 
     /// Acquires the lock, which must be free. `other_locks` tells the report what else is held.
@@ -94,12 +95,11 @@ impl NamedLock {
         }
 
         // A Put returns ErrMaybe only after a lost message.
-        let hint = match self.network {
-            Network::Reliable => "",
-            Network::Unreliable => {
-                "\nhint: who wrote the holder into its key? A Put that returns ErrMaybe may have \
-                 taken effect"
-            }
+        let hint = if self.network == Network::Unreliable && self.key_was_written() {
+            "\nhint: who wrote the holder into its key? A Put that returns ErrMaybe may have taken \
+             effect"
+        } else {
+            ""
         };
         fatal!(
             "by the results of acquire and release, the lock {} is free, but `acquire_until` fails \
@@ -107,6 +107,11 @@ impl NamedLock {
             self.name,
             ACQUIRE_LIMIT.as_secs()
         );
+    }
+
+    /// Whether any Put of the lock has taken effect. If none has, the key cannot name a holder.
+    fn key_was_written(&self) -> bool {
+        self.clerk.get_until(labrt::now() + ACQUIRE_LIMIT, self.name).is_ok()
     }
 
     #[track_caller]
