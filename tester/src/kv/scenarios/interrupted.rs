@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use labrpc::LinkFaults;
 
-use super::calls::Write;
+use super::calls::{Clerk, Write};
 use super::story::Hint;
 use super::{ANSWER_TIME, Scenarios, cut_replies, cut_requests, sleep_ms};
 use crate::kv::harness::KvHarness;
@@ -58,8 +58,17 @@ impl Scenarios {
         );
         sleep_ms(300); // a few heartbeats, whose replies carry that term
         self.heal();
-        let hint = "does the clerk, or rsm, take `WrongLeader` to mean that nothing was executed?";
-        self.check_write(write, "ab", Hint::Clerk(hint));
+
+        let hint = match a {
+            Clerk::Versioned(_) => Hint::Clerk(
+                "does the clerk, or rsm, take `WrongLeader` to mean that nothing was executed?",
+            ),
+            Clerk::Append(_) => Hint::Server(
+                "a write may be executed despite `WrongLeader`. Does its retry keep its number, \
+                 and does the state machine recognise that number?",
+            ),
+        };
+        self.check_write(write, "ab", hint);
     }
 
     /// The leader replicates a write, and is cut off before it hears a reply. The others usually
