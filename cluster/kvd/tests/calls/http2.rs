@@ -32,7 +32,6 @@ pub const WIDE_WINDOW: u32 = 1 << 30;
 // The tags of protobuf fields in etcd's Put and Range requests.
 pub const KEY_TAG: u8 = 1;
 pub const VALUE_TAG: u8 = 2;
-pub const RANGE_END_TAG: u8 = 2;
 
 /// The header of a received frame.
 struct Frame {

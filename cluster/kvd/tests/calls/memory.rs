@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use kvd::client::base64;
 use serde_json::json;
 
-use crate::http2::{self, KEY_TAG, RANGE_END_TAG, field};
+use crate::http2::{self, KEY_TAG, field};
 use crate::servers::{Servers, until_closed, wait_until};
 
 /// The memory that a server may use: its budget of 128 MiB, one request beyond that, the store, the
@@ -16,6 +16,9 @@ const MAX_MIB: u64 = 256;
 
 /// The number of reads over each protocol. Their answers together would have 1.6 GB.
 const READS: usize = 200;
+
+/// The tag of the protobuf field `range_end` in etcd's Range request.
+const RANGE_END_TAG: u8 = 2;
 
 /// The most memory that a process has had resident, which Linux calls its high-water mark.
 fn peak_resident_mib(pid: u32) -> u64 {
