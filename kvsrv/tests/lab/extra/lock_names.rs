@@ -75,7 +75,7 @@ fn hold_two_locks(network: Network) {
 }
 
 /// The solution's lock together with its name. Each method fails the test if the lock misbehaves.
-struct NamedLock {
+pub struct NamedLock {
     name: &'static str,
     lock: Lock<TestClerk>,
     clerk: TestClerk,
@@ -83,13 +83,13 @@ struct NamedLock {
 }
 
 impl NamedLock {
-    fn new(clerk: &TestClerk, name: &'static str, network: Network) -> NamedLock {
+    pub fn new(clerk: &TestClerk, name: &'static str, network: Network) -> NamedLock {
         NamedLock { name, lock: Lock::new(clerk.clone(), name), clerk: clerk.clone(), network }
     }
 
     /// Acquires the lock, which must be free. `other_locks` tells the report what else is held.
     #[track_caller]
-    fn acquire_while_holding(&self, other_locks: &str) {
+    pub fn acquire_while_holding(&self, other_locks: &str) {
         if self.lock.acquire_until(labrt::now() + ACQUIRE_LIMIT).is_ok() {
             return;
         }
@@ -109,7 +109,7 @@ impl NamedLock {
         );
     }
 
-    /// Whether any Put of the lock has taken effect. If none has, the key cannot name a holder.
+    /// Whether a Get finds the lock's key. If not, there is no evidence that it names a holder.
     fn key_was_written(&self) -> bool {
         self.clerk.get_until(labrt::now() + ACQUIRE_LIMIT, self.name).is_ok()
     }

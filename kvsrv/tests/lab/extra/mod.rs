@@ -4,5 +4,5 @@
 mod any_workload;
 mod lock_deadline;
 mod lock_handover;
-mod lock_names;
+pub mod lock_names;
 mod retries;
