@@ -79,7 +79,11 @@ impl Fixture {
     }
 
     /// Starts the cluster that `options` describes.
-    pub fn with_options(title: &str, options: ClusterOptions, snapshots: Snapshots) -> Fixture {
+    pub fn with_options(
+        title: &str,
+        options: ClusterOptions,
+        snapshots: impl Into<Snapshots>,
+    ) -> Fixture {
         let peers = Peers::new(options.servers, snapshots);
         Fixture::with_peers(title, options, peers)
     }
@@ -172,3 +176,6 @@ pub fn third_server(first: usize, second: usize) -> usize {
 pub fn percent_chance(percent: i32) -> bool {
     labrt::random_range(0..1000) < 10 * percent
 }
+
+#[allow(deprecated, unused_imports, reason = "the names of an earlier release")]
+pub use crate::deprecated::FIRST;

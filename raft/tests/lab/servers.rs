@@ -131,18 +131,18 @@ pub struct Peers {
 
 impl Peers {
     /// Prepares `n` peers, none of which is running yet.
-    pub fn new(n: usize, snapshots: Snapshots) -> Arc<Peers> {
+    pub fn new(n: usize, snapshots: impl Into<Snapshots>) -> Arc<Peers> {
         Peers::with_late_snapshots(vec![0; n], snapshots)
     }
 
     /// Peers whose snapshots are late by these numbers of commands.
-    pub fn with_late_snapshots(late_by: Vec<u64>, snapshots: Snapshots) -> Arc<Peers> {
+    pub fn with_late_snapshots(late_by: Vec<u64>, snapshots: impl Into<Snapshots>) -> Arc<Peers> {
         let list = late_by.iter().map(|_| Peer::default()).collect();
         Arc::new(Peers {
             list: Mutex::new(list),
             error: Mutex::default(),
             first_applied: Mutex::default(),
-            snapshots,
+            snapshots: snapshots.into(),
             late_by,
             open_channels: AtomicUsize::new(0),
             history: History::default(),
