@@ -7,7 +7,8 @@
 //!   server-1.pem, server-1.key    one pair for each server
 //!   client.pem, client.key        one pair that all clients share
 //! ```
-//! If you use your own certificate authority, provide the same files, except for `ca.key`.
+//! If you use your own certificate authority, provide the same files, except for `ca.key`. The
+//! command can sign only for an authority that it has created, whose name follows from its key.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -15,7 +16,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
     KeyPair, KeyUsagePurpose, date_time_ymd,
@@ -32,6 +33,10 @@ const AUTHORITY_EXTRA_DAYS: u32 = 9 * 365;
 
 /// The name of the file with the authority's private key.
 const AUTHORITY_KEY: &str = "ca.key";
+
+/// What to do if a directory lacks the key with which this command created the current authority.
+const MISSING_KEY_ADVICE: &str = "Use the ca.key that this command created together with ca.pem. \
+     If another tool created the authority, issue the certificates with that tool";
 
 /// Everybody may read a certificate, but only its owner may read a key.
 const CERTIFICATE_MODE: u32 = 0o644;
@@ -71,12 +76,18 @@ pub struct Command {
 }
 
 impl Command {
-    /// Calls [`create`].
+    /// Calls [`create`], and warns on standard error about certificates that it has kept although
+    /// they do not work.
     ///
     /// # Errors
     /// Those of [`create`].
     pub fn run(&self) -> anyhow::Result<()> {
-        create(&self.dir, &self.cluster, self.days)
+        let now = unix_time();
+        create(&self.dir, &self.cluster, self.days)?;
+        for warning in warnings(&self.dir, &self.cluster, now) {
+            eprintln!("warning: {warning}");
+        }
+        Ok(())
     }
 }
 
@@ -87,7 +98,8 @@ impl Command {
 /// each certificate whose key is there and matches it. So to renew one, remove either of its files.
 ///
 /// # Errors
-/// If the directory has certificates but no `ca.key`, or if a file cannot be written.
+/// If the directory has `ca.pem` but no `ca.key`, if `ca.pem` would reject a new certificate, or if
+/// a file cannot be written.
 pub fn create(dir: &Path, members: &Members, days: u32) -> anyhow::Result<()> {
     std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let authority = Authority::open_or_create(dir, Validity { now: unix_time(), days })?;
@@ -98,6 +110,43 @@ pub fn create(dir: &Path, members: &Members, days: u32) -> anyhow::Result<()> {
         authority.certify(&wire::tls::server_name(*id), &other_names)?;
     }
     authority.certify("client", &[])
+}
+
+/// A warning for each certificate of `members` or of the clients that others would reject at `now`.
+/// Such a certificate is not replaced, because the mistake may be in `members` or in `ca.pem`.
+fn warnings(dir: &Path, members: &Members, now: Duration) -> Vec<String> {
+    let servers =
+        members.0.iter().map(|(id, address)| (wire::tls::server_name(*id), Some(address.as_str())));
+
+    let mut warnings = Vec::new();
+    for (name, address) in servers.chain([("client".to_owned(), None)]) {
+        if let Err(problem) = check_certificate(dir, &name, address, now) {
+            let (certificate_file, _) = identity(dir, &name);
+            warnings.push(format!(
+                "{} was kept, but does not work: {problem}. To renew it, remove it and repeat this \
+                 command",
+                certificate_file.display()
+            ));
+        }
+    }
+    warnings
+}
+
+/// Checks the certificate for `name` as others would at `now`. Only a server has an `address`.
+fn check_certificate(
+    dir: &Path,
+    name: &str,
+    address: Option<&str>,
+    now: Duration,
+) -> anyhow::Result<()> {
+    let tls = load(dir, name)?;
+    if let Some(problem) = tls.problem(now) {
+        bail!(problem);
+    }
+    if let Some(host) = address.and_then(|address| missing_name(&tls, address)) {
+        bail!("it lacks the address {host}");
+    }
+    Ok(())
 }
 
 /// The period in which new certificates are valid.
@@ -152,12 +201,7 @@ impl Authority<'_> {
         let key_file = dir.join(AUTHORITY_KEY);
         let is_new = !key_file.exists();
         let has_lost_key = is_new && authority(dir).exists();
-        ensure!(
-            !has_lost_key,
-            "{} has no {AUTHORITY_KEY}: run this command on the directory in which the authority \
-             was created",
-            dir.display()
-        );
+        ensure!(!has_lost_key, "{} has no {AUTHORITY_KEY}. {MISSING_KEY_ADVICE}", dir.display());
         let key = if is_new {
             KeyPair::generate()?
         } else {
@@ -169,10 +213,10 @@ impl Authority<'_> {
         let key_text = key.serialize_pem();
         let issuer = CertifiedIssuer::self_signed(params, key)?;
         if is_new {
-            write_atomically(&key_file, key_text.as_bytes(), KEY_MODE)?;
+            PendingFile::write(&key_file, &key_text, KEY_MODE)?.install()?;
         }
         if !authority(dir).exists() {
-            write_atomically(&authority(dir), issuer.pem().as_bytes(), CERTIFICATE_MODE)?;
+            PendingFile::write(&authority(dir), &issuer.pem(), CERTIFICATE_MODE)?.install()?;
         }
         Ok(Authority { dir, issuer, validity, is_new })
     }
@@ -198,8 +242,28 @@ impl Authority<'_> {
 
         let key = KeyPair::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?;
-        write_atomically(&certificate_file, certificate.pem().as_bytes(), CERTIFICATE_MODE)?;
-        write_atomically(&key_file, key.serialize_pem().as_bytes(), KEY_MODE)
+        let new_certificate =
+            PendingFile::write(&certificate_file, &certificate.pem(), CERTIFICATE_MODE)?;
+        let new_key = PendingFile::write(&key_file, &key.serialize_pem(), KEY_MODE)?;
+
+        self.verify(&new_certificate, &new_key)?;
+        new_certificate.install()?;
+        new_key.install()
+    }
+
+    /// Checks that `ca.pem` accepts a new certificate. The issuer was built from `ca.key` alone,
+    /// which may be left over from before a rotation, or come from another tool.
+    fn verify(&self, certificate: &PendingFile, key: &PendingFile) -> anyhow::Result<()> {
+        let authority_file = authority(self.dir);
+        let tls = Tls::load(&authority_file, &certificate.temporary, &key.temporary)?;
+        if let Some(problem) = tls.problem(self.validity.now) {
+            bail!(
+                "{} rejects the certificates that this command signs with {AUTHORITY_KEY} \
+                 ({problem}). {MISSING_KEY_ADVICE}",
+                authority_file.display()
+            );
+        }
+        Ok(())
     }
 }
 
@@ -240,19 +304,38 @@ pub(crate) fn unix_time() -> Duration {
     now.unwrap_or_default()
 }
 
-/// Creates or replaces a file with the permissions `mode`. Nobody sees it half written.
-fn write_atomically(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
-    let partial = path.with_added_extension("part");
-    let _ = std::fs::remove_file(&partial); // left by an interrupted call
+/// A file under a temporary name, so that nobody uses it while it is incomplete or unverified. It
+/// is removed unless it gets installed.
+struct PendingFile {
+    temporary: PathBuf,
+    destination: PathBuf,
+}
 
-    let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&partial);
-    let written = file
-        .and_then(|mut file| file.write_all(bytes))
-        .and_then(|()| std::fs::rename(&partial, path));
-    if written.is_err() {
-        let _ = std::fs::remove_file(&partial); // the first error is the one to report
+impl PendingFile {
+    /// Writes `text` to a file next to `destination`, with the permissions `mode`.
+    fn write(destination: &Path, text: &str, mode: u32) -> anyhow::Result<PendingFile> {
+        let temporary = destination.with_added_extension("part");
+        let _ = std::fs::remove_file(&temporary); // left by an interrupted call
+        let pending = PendingFile { temporary, destination: destination.to_owned() };
+
+        let file =
+            OpenOptions::new().write(true).create_new(true).mode(mode).open(&pending.temporary);
+        file.and_then(|mut file| file.write_all(text.as_bytes()))
+            .with_context(|| format!("cannot write {}", destination.display()))?;
+        Ok(pending)
     }
-    written.with_context(|| format!("cannot write {}", path.display()))
+
+    /// Creates or replaces the destination atomically.
+    fn install(self) -> anyhow::Result<()> {
+        std::fs::rename(&self.temporary, &self.destination)
+            .with_context(|| format!("cannot write {}", self.destination.display()))
+    }
+}
+
+impl Drop for PendingFile {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_file(&self.temporary); // it is gone if it was installed
+    }
 }
 
 #[cfg(test)]
@@ -292,6 +375,64 @@ mod tests {
         assert_eq!(std::fs::read(dir.join("server-4.pem")).unwrap(), kept);
     }
 
+    /// A directory with a new authority, and with certificates for `members` that last one day.
+    fn directory_for(members: &Members) -> tempfile::TempDir {
+        let dir = tempfile::tempdir().unwrap();
+        create(dir.path(), members, 1).unwrap();
+        dir
+    }
+
+    #[test]
+    fn the_key_of_a_replaced_authority_signs_nothing() {
+        let members = "1=a:1".parse().unwrap();
+        let old = directory_for(&members);
+        let new = directory_for(&members);
+        let dir = old.path();
+        std::fs::copy(authority(new.path()), authority(dir)).unwrap();
+        std::fs::remove_file(dir.join("server-1.pem")).unwrap();
+        let key = std::fs::read(dir.join("server-1.key")).unwrap();
+
+        let error = create(dir, &members, 1).unwrap_err().to_string();
+        assert!(error.contains("ca.pem rejects"), "{error}");
+        let names = labrt::files::open(dir).unwrap().list().unwrap();
+        assert_eq!(names, ["ca.key", "ca.pem", "client.key", "client.pem", "server-1.key"]);
+        assert_eq!(std::fs::read(dir.join("server-1.key")).unwrap(), key);
+
+        // Follow the error's advice.
+        std::fs::copy(new.path().join(AUTHORITY_KEY), dir.join(AUTHORITY_KEY)).unwrap();
+        create(dir, &members, 1).unwrap();
+        assert_eq!(problem(&load(dir, "server-1").unwrap()), None);
+    }
+
+    #[test]
+    fn a_kept_certificate_that_does_not_work_is_reported() {
+        let members = "1=a:1,2=b:1,3=c:1".parse().unwrap();
+        let own = directory_for(&members);
+        let other = directory_for(&members);
+        let dir = own.path();
+        assert!(warnings(dir, &members, unix_time() + 2 * DAY)[0].contains("expired"));
+
+        // Server 1 moves, server 2's file is empty, and the clients' is from another authority.
+        let members = "1=moved:1,2=b:1,3=c:1".parse().unwrap();
+        std::fs::write(dir.join("server-2.pem"), "").unwrap();
+        for name in ["client.pem", "client.key"] {
+            std::fs::copy(other.path().join(name), dir.join(name)).unwrap();
+        }
+        create(dir, &members, 1).unwrap();
+
+        // Remove the file that each warning names, as it advises.
+        let reported = warnings(dir, &members, unix_time());
+        let reasons = ["lacks the address moved", "contains no certificate", "UnknownIssuer"];
+        assert_eq!(reported.len(), reasons.len(), "{reported:?}");
+        for (warning, reason) in reported.iter().zip(reasons) {
+            assert!(warning.contains(reason), "{warning}");
+            let (file, _) = warning.split_once(" was kept").unwrap();
+            std::fs::remove_file(file).unwrap();
+        }
+        create(dir, &members, 1).unwrap();
+        assert_eq!(warnings(dir, &members, unix_time()), Vec::<String>::new());
+    }
+
     #[test]
     fn files_may_have_passed_through_windows_or_a_clipboard() {
         let temporary = tempfile::tempdir().unwrap();
@@ -314,11 +455,8 @@ mod tests {
 
     #[test]
     fn a_wrong_clock_and_another_authority_are_noticed() {
-        let dirs = [(), ()].map(|()| {
-            let dir = tempfile::tempdir().unwrap();
-            create(dir.path(), &"1=localhost:1".parse().unwrap(), 1).unwrap();
-            dir
-        });
+        let members = "1=localhost:1".parse().unwrap();
+        let dirs = [directory_for(&members), directory_for(&members)];
         let [own, other] = dirs.each_ref().map(|dir| dir.path());
         let tls = load(own, "server-1").unwrap();
         std::fs::copy(authority(other), authority(own)).unwrap();

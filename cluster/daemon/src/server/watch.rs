@@ -120,8 +120,9 @@ impl StatusLog {
         };
         warn!(
             target: "server",
-            "the certificate of this server {state}: renew it with the command `certs`, together \
-             with client.pem if that is as old, and restart the server"
+            "the certificate of this server {state}: remove it from the directory of the \
+             authority, together with client.pem if that is as old, and run `certs` again. Then \
+             install the new files, and restart the server"
         );
     }
 }
