@@ -12,6 +12,7 @@
 //! ```
 
 use std::fs::{Metadata, Permissions};
+use std::io::ErrorKind;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -119,20 +120,47 @@ pub(super) fn check_restored(dir: &Path) -> Result<(), Unfit> {
     }
 }
 
-/// Gives a data directory and the server's files in it to the owner of `model`, if this command
-/// runs as root. The server usually runs as another user, and could not read files that root owns.
-pub(super) fn give_to_owner_of(model: &Path, dir: &Path) -> anyhow::Result<()> {
-    if is_simulated(dir) || !rustix::process::geteuid().is_root() {
+/// Whether what this command creates in `dir` belongs to root. The server usually runs as another
+/// user, and could not read it.
+fn creates_files_as_root(dir: &Path) -> bool {
+    !is_simulated(dir) && rustix::process::geteuid().is_root()
+}
+
+/// If this command runs as root, creates the missing directories down to `dir`, each for the owner
+/// of its parent.
+pub(super) fn create_for_owner_of_parent(dir: &Path) -> anyhow::Result<()> {
+    if !creates_files_as_root(dir) || dir.exists() {
+        return Ok(());
+    }
+    let dir = std::path::absolute(dir).with_context(|| cannot("create", dir))?;
+    let Some(parent) = dir.parent() else { return Ok(()) };
+    create_for_owner_of_parent(parent)?;
+
+    let opened_parent = files::open(parent).with_context(|| cannot("open", parent))?;
+    let owner = read_metadata(parent)?;
+    // Change the owner before anything slow, because a command that is repeated after an
+    // interruption keeps the owner that it finds.
+    match std::fs::create_dir(&dir) {
+        Ok(()) => change_owner(&dir, &owner)?,
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+        Err(error) => return Err(error).context(cannot("create", &dir)),
+    }
+    opened_parent.sync().with_context(|| cannot("sync", parent))
+}
+
+/// If this command runs as root, gives the server's files to the owner of their directory.
+pub(super) fn give_files_to_owner_of(dir: &Path) -> anyhow::Result<()> {
+    if !creates_files_as_root(dir) {
         return Ok(());
     }
 
-    let owner = read_metadata(model)?;
+    let owner = read_metadata(dir)?;
     let names = files::open(dir).and_then(|opened| opened.list());
     let names = names.with_context(|| cannot("list", dir))?;
     for name in names.iter().filter(|name| is_data(name) || *name == LOCK) {
         change_owner(&dir.join(name), &owner)?;
     }
-    change_owner(dir, &owner)
+    Ok(())
 }
 
 /// Gives `path` the user and the group in `owner`, unless it has them already.

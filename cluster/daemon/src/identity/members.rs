@@ -13,7 +13,7 @@ use anyhow::{Context as _, ensure};
 use labrt::Persister;
 
 use super::directory::DataDir;
-use super::filesystem::{give_to_owner_of, is_log};
+use super::filesystem::{give_files_to_owner_of, is_log};
 use super::roster::Roster;
 use super::rules::majority;
 use super::startup::check_owner;
@@ -50,7 +50,7 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
 
     let Update { stored, message } = plan_update(stored, config, &persister)?;
     Stored { addresses: config.members.clone(), ..stored }.write(&directory)?;
-    give_to_owner_of(dir, dir)?; // the new file must belong to the owner of its directory
+    give_files_to_owner_of(dir)?;
     Ok(message)
 }
 

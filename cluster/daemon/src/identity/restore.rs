@@ -22,7 +22,10 @@ use raft::consensus::Member;
 
 use super::directory::DataDir;
 use super::disk::DiskSummary;
-use super::filesystem::{RESTORING, cannot, check_restored, give_to_owner_of, has_file, is_data};
+use super::filesystem::{
+    RESTORING, cannot, check_restored, create_for_owner_of_parent, give_files_to_owner_of,
+    has_file, is_data,
+};
 use super::roster::Roster;
 use super::stored::Stored;
 use super::{check_end, has_data, is_empty};
@@ -164,13 +167,13 @@ fn copy_disk(from: &Persister, to: &Persister) -> anyhow::Result<u64> {
 fn initialize(config: &Config, content: Content, roster: Option<Roster>) -> anyhow::Result<()> {
     let dir =
         config.data.as_deref().context("--data is required: the data directory of this server")?;
-    let existing_ancestor = dir.ancestors().find(|path| path.exists()).unwrap_or(dir).to_owned();
     ensure!(
         is_empty(dir) || has_file(dir, RESTORING),
         "{} has data: stop all servers, and move the data directory aside on each of them",
         dir.display()
     );
 
+    create_for_owner_of_parent(dir)?;
     let directory = DataDir::create(dir)?;
     let _lock = create_and_lock_marker(&directory)?;
 
@@ -183,7 +186,7 @@ fn initialize(config: &Config, content: Content, roster: Option<Roster>) -> anyh
         return Err(error);
     }
 
-    give_to_owner_of(&existing_ancestor, dir)?;
+    give_files_to_owner_of(dir)?;
     remove_marker(&directory)
 }
 
