@@ -8,11 +8,12 @@
 //!
 //! The padding is for `etcdctl snapshot save`, which expects a multiple of 512 bytes plus 32.
 
-use std::fs::{File, Permissions};
+use std::fs::{File, Permissions, TryLockError};
+use std::io::{self, Read as _, Seek as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use daemon::identity;
 use rsm::Snapshot as _;
 use sha2::{Digest as _, Sha256};
@@ -59,7 +60,9 @@ pub(super) fn encode(store: &Store, cluster: &str) -> Vec<u8> {
 /// # Errors
 /// If the file is damaged, incomplete or not a backup, or if this build cannot read its store.
 pub fn read(path: &Path) -> anyhow::Result<(String, Vec<u8>)> {
-    let (title, store) = read_without_decoding(path)?;
+    let content = labrt::files::read(path).with_context(|| cannot("read", path))?;
+    let (title, store) = verify_and_split(content, path)?;
+
     // The checksum is correct, so a store that cannot be decoded comes from another build. The
     // context tells the operator that the file itself is fine.
     let checked = Store::default().restore(&store);
@@ -67,10 +70,9 @@ pub fn read(path: &Path) -> anyhow::Result<(String, Vec<u8>)> {
     Ok((title, store))
 }
 
-/// Like [`read`], but accepts a store that any build has written.
-fn read_without_decoding(path: &Path) -> anyhow::Result<(String, Vec<u8>)> {
-    let mut file =
-        labrt::files::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+/// Splits the bytes of the file at `path` into the title and the store. The store is not decoded,
+/// so any build may have written it.
+fn verify_and_split(mut file: Vec<u8>, path: &Path) -> anyhow::Result<(String, Vec<u8>)> {
     let name = path.display();
     ensure!(
         file.starts_with(TITLE_PREFIX.as_bytes()),
@@ -140,7 +142,8 @@ pub(super) fn save(
     let mut file = create_locked(&partial)?;
     let saved = write(&mut file).and_then(|()| {
         file.sync_all().with_context(|| cannot("sync", &partial))?;
-        let (title, _) = read_without_decoding(&partial)?;
+        let content = read_back(&mut file).with_context(|| cannot("read", &partial))?;
+        let (title, _) = verify_and_split(content, &partial)?;
         std::fs::rename(&partial, path).with_context(|| cannot("rename", &partial))?;
         Ok(title)
     });
@@ -153,6 +156,15 @@ pub(super) fn save(
     Ok(title)
 }
 
+/// Reads a locked file through the descriptor that holds the lock, because an SMB share refuses any
+/// other ("CIFS details" in flock(2)).
+fn read_back(file: &mut File) -> io::Result<Vec<u8>> {
+    let mut content = Vec::new();
+    file.rewind()?;
+    file.read_to_end(&mut content)?;
+    Ok(content)
+}
+
 /// Makes the new name of a file survive a power cut.
 fn sync_parent_directory(path: &Path) -> anyhow::Result<()> {
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
@@ -163,11 +175,25 @@ fn sync_parent_directory(path: &Path) -> anyhow::Result<()> {
 
 /// Creates an empty, private file, unless another backup is using it.
 fn create_locked(path: &Path) -> anyhow::Result<File> {
-    let opened =
-        File::options().write(true).create(true).truncate(false).mode(OWNER_ONLY_MODE).open(path);
+    let opened = File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(OWNER_ONLY_MODE)
+        .open(path);
     let file = opened.with_context(|| cannot("create", path))?;
-    file.try_lock()
-        .with_context(|| format!("another backup is being written to {}", path.display()))?;
+
+    match file.try_lock() {
+        Ok(()) => {}
+        Err(TryLockError::WouldBlock) => {
+            bail!("another backup is being written to {}", path.display())
+        }
+        Err(TryLockError::Error(error)) => {
+            let _ = std::fs::remove_file(path); // the first error is the one to report
+            return Err(error).context(cannot("lock", path));
+        }
+    }
 
     // An interrupted backup may have left the file. Some file systems have no permissions.
     let _ = file.set_permissions(Permissions::from_mode(OWNER_ONLY_MODE));
@@ -182,7 +208,23 @@ pub(super) fn cannot(action: &str, path: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write as _;
+
     use super::*;
+
+    #[test]
+    fn a_second_backup_to_the_same_file_leaves_the_first_alone() {
+        let folder = rig::Folder::new("concurrent-backups");
+        let path = folder.join("backup");
+
+        let first = save(&path, |file| {
+            file.write_all(&encode(&Store::default(), "kvd"))?;
+            let error = save(&path, |_| Ok(())).unwrap_err().to_string();
+            assert!(error.contains("another backup"), "{error}");
+            Ok(())
+        });
+        assert_eq!(first.unwrap(), check(&path).unwrap());
+    }
 
     #[test]
     fn a_file_that_is_too_short_is_damaged_even_if_its_checksum_is_correct() {
