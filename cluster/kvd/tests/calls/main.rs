@@ -5,6 +5,7 @@
 mod redis;
 
 mod backups;
+mod durability;
 mod files;
 mod followers;
 mod front;
@@ -17,3 +18,4 @@ mod once;
 mod operating;
 mod reference;
 mod servers;
+mod strace;
