@@ -40,6 +40,7 @@ const AS_NAMED: &[u32] = &[];
 /// The headings that are needed more than once.
 const ROLL_OUT: &str = "Restart, and roll out a new build";
 const ADD_SERVERS: &str = "Add servers";
+const INSTALL_CERTIFICATES: &str = "Install certificates";
 
 #[test]
 fn the_manual_can_be_followed() {
@@ -49,6 +50,56 @@ fn the_manual_can_be_followed() {
 #[test]
 fn the_manual_can_be_followed_during_crashes() {
     follow_whole_manual(Crashes::Random);
+}
+
+/// What one rotation leaves behind must not spoil a renewal, the next rotation or a new server.
+#[test]
+fn certificates_work_after_each_rotation_of_the_ca() {
+    let mut walkthrough = Walkthrough::set_up(Crashes::None);
+    for _ in 0..2 {
+        walkthrough.rotate_ca();
+        walkthrough.renew_certificate();
+    }
+    walkthrough.change_members();
+}
+
+/// The second round must neither fail on the files of the first, nor silently use them.
+#[test]
+fn a_restored_cluster_can_be_repaired_backed_up_and_restored_again() {
+    let mut walkthrough = Walkthrough::set_up(Crashes::None);
+    for _ in 0..2 {
+        walkthrough.follow_under_load("Replace a disk", FIRST_MEMBERS);
+        walkthrough.back_up();
+        walkthrough.restore(FIRST_MEMBERS);
+    }
+    walkthrough.change_members();
+}
+
+#[test]
+fn a_ca_from_openssl_works_with_certificates_from_openssl() {
+    if !rig::is_installed("openssl") {
+        return;
+    }
+    let mut machines = Machines::new();
+    let create_ca = "rm certs/*
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=own \
+            -keyout certs/ca.key -out certs/ca.pem";
+    let expect_refusal = "kvd certs certs --cluster 1=10.0.0.1:7001 2>refusal && exit 1
+        grep 'issue the certificates with that tool' refusal";
+    machines.run(OPERATOR, &[create_ca.to_owned(), expect_refusal.to_owned()]);
+
+    // Two servers, so that each also presents its certificate as a client.
+    let example = pages::commands_of_block("Use your own CA", "openssl").join("\n");
+    for (name, address) in
+        [("server-1", ",IP:127.0.0.1"), ("server-2", ",IP:127.0.0.1"), ("client", "")]
+    {
+        machines
+            .run(OPERATOR, &[example.replace("server-1", name).replace(",IP:10.0.0.1", address)]);
+    }
+    for id in [1, 2] {
+        machines.set_up(id, Membership::Listed(&[1, 2]));
+    }
+    write_greeting(&machines);
 }
 
 /// One server becomes three without losing a write.
@@ -92,7 +143,7 @@ fn follow_whole_manual(crashes: Crashes) {
         walkthrough.maintain_servers();
         walkthrough.change_members();
         walkthrough.back_up();
-        walkthrough.restore();
+        walkthrough.restore(FINAL_MEMBERS);
     }
 }
 
@@ -111,10 +162,7 @@ impl Walkthrough {
         for &id in FIRST_MEMBERS {
             machines.set_up(id, Membership::Listed(FIRST_MEMBERS));
         }
-
-        let mut client = connect(&machines, REQUEST_TIMEOUT);
-        let put = json!({ "key": base64("greeting"), "value": base64("hello") });
-        rig::wait_for_ok("the first write", SERVICE_TIMEOUT, || client.call("/v3/kv/put", &put));
+        write_greeting(&machines);
         Walkthrough { machines, crashes, keys: Vec::new() }
     }
 
@@ -124,10 +172,31 @@ impl Walkthrough {
         self.follow_under_load("Replace a disk", FIRST_MEMBERS);
 
         // Server 3 gets a new certificate, restarts, and moves.
-        self.machines.follow("Certificates and tokens", AS_NAMED);
-        self.follow_under_load(ROLL_OUT, &[3]);
+        self.renew_certificate();
         self.follow_under_load("Change an address", FIRST_MEMBERS);
         self.machines.record_move(3, MOVED_HOST);
+    }
+
+    /// Renews the certificates of server 3 and of the clients.
+    fn renew_certificate(&mut self) {
+        self.machines.follow("Renew a certificate", AS_NAMED);
+        self.follow_under_load(INSTALL_CERTIFICATES, &[3]);
+    }
+
+    /// Replaces the CA, and checks that nothing of the old one is trusted afterwards.
+    fn rotate_ca(&mut self) {
+        let installed_ca = self.machines.root(1).join("etc/kvd/certs/ca.pem");
+        let old_ca = std::fs::read_to_string(&installed_ca).unwrap();
+
+        for step in pages::blocks("Rotate the CA") {
+            self.machines.run(OPERATOR, &step.commands);
+            // Repeat the step as if it had been interrupted, unless it has removed its input.
+            if self.machines.root(OPERATOR).join("certs.new").exists() {
+                self.machines.run(OPERATOR, &step.commands);
+            }
+            self.follow_under_load(INSTALL_CERTIFICATES, FIRST_MEMBERS);
+        }
+        assert!(!std::fs::read_to_string(&installed_ca).unwrap().contains(&old_ca));
     }
 
     /// As in the manual's examples, server 4 replaces server 3, and server 5 comes and goes.
@@ -148,27 +217,31 @@ impl Walkthrough {
     /// Takes a backup on machine 1, and opens it. The backup may lack the writes that are made
     /// meanwhile, so they are checked at once instead of being added to `keys`.
     fn back_up(&self) {
-        for (heading, crashes) in [("Back up", self.crashes), ("Look into a backup", Crashes::None)]
-        {
-            let load = Load::start(&self.machines, crashes);
-            self.machines.follow(heading, AS_NAMED);
-            assert_has_keys(&self.machines, heading, &load.finish());
-        }
+        let load = Load::start(&self.machines, self.crashes);
+        self.machines.follow("Back up", AS_NAMED);
+        assert_has_keys(&self.machines, "Back up", &load.finish());
+
+        let choose_backup = "mv /var/lib/kvd/backup-[0-9]* /var/lib/kvd/backup";
+        self.machines.run(1, &[choose_backup.to_owned()]);
+
+        let load = Load::start(&self.machines, Crashes::None);
+        self.machines.follow("Look into a backup", AS_NAMED);
+        assert_has_keys(&self.machines, "Look into a backup", &load.finish());
     }
 
-    /// Copies the backup from machine 1 to the other members, and restores it on all of them.
-    fn restore(&self) {
+    /// Copies the backup from machine 1 to the other `members`, and restores it on all of them.
+    fn restore(&self, members: &[u32]) {
         let backup_on = |id| self.machines.root(id).join("data/backup");
-        for id in [2, 4] {
-            std::fs::copy(backup_on(1), backup_on(id)).unwrap();
-        }
-        for &id in FINAL_MEMBERS {
-            self.machines.configure(id, Membership::Listed(FINAL_MEMBERS));
+        for &id in members {
+            if id != 1 {
+                std::fs::copy(backup_on(1), backup_on(id)).unwrap();
+            }
+            self.machines.configure(id, Membership::Listed(members));
         }
 
-        self.machines.follow("Restore", FINAL_MEMBERS);
+        self.machines.follow("Restore", members);
         assert_has_keys(&self.machines, "Restore", &self.keys);
-        assert!(self.machines.root(1).join("data/backup-after-restore").exists());
+        self.machines.run(1, &["ls /var/lib/kvd/backup-after-restore-*".to_owned()]);
     }
 
     /// Follows a section on the machines `ids` while a client writes, and checks all keys so far.
@@ -247,6 +320,13 @@ fn spawn_crash(machines: &Machines, stop: Arc<AtomicBool>) -> JoinHandle<()> {
             let _ = Command::new("kill").args(["-KILL", pid.trim()]).output();
         }
     })
+}
+
+/// Waits until the cluster accepts the key that the manual's examples read.
+fn write_greeting(machines: &Machines) {
+    let mut client = connect(machines, REQUEST_TIMEOUT);
+    let put = json!({ "key": base64("greeting"), "value": base64("hello") });
+    rig::wait_for_ok("the first write", SERVICE_TIMEOUT, || client.call("/v3/kv/put", &put));
 }
 
 /// Waits until the cluster serves after the procedure `heading`, and checks that it has `keys`.

@@ -23,34 +23,32 @@ pub const MOVED_HOST: usize = 9;
 const SCRIPT_TIMEOUT_SECONDS: &str = "90";
 
 /// The manual's directories, each with its replacement within a machine's directory.
-const DIRECTORIES: [(&str, &str); 4] = [
-    ("/etc", "/etc"),
-    ("/var/lib/kvd", "/data"),
-    ("/usr/local/bin", "/bin"),
-    ("/tmp/look", "/look"),
-];
+const DIRECTORIES: [(&str, &str); 3] =
+    [("/etc", "/etc"), ("/var/lib/kvd", "/data"), ("/usr/local/bin", "/bin")];
 
 /// The Bash code that precedes every script. `ROOT` is the machine's directory.
 const STAND_INS: &str = r#"
 set -eu
-export ROOT PATH="$ROOT/bin:$PATH"
+export ROOT TMPDIR="$ROOT" PATH="$ROOT/bin:$PATH"
 
 # Everything runs as the test's user, and the manual's loops poll faster.
 useradd() { :; }
 sleep() { command sleep 0.1; }
 
-# Links the files instead of copying them, and ignores their mode and group.
+# Ignores mode and group. Links the files, but copies the certificates, which alone have a group:
+# a server must not see the operator's new ones before they are installed.
 install() {
-    local paths=()
+    local paths=() transfer=(ln -sf)
     while [ $# -gt 0 ]; do
         case $1 in
-            -m | -g) shift 2 ;;
+            -m) shift 2 ;;
+            -g) transfer=(cp); shift 2 ;;
             -d) mkdir -p "$2"; return ;;
             *) paths+=("$(realpath -m "$1")"); shift ;;
         esac
     done
     mkdir -p "${paths[-1]}"
-    ln -sf "${paths[@]}"
+    "${transfer[@]}" "${paths[@]}"
 }
 
 # Plays systemd: restarts the server a second after it exits, until the file `stopped` appears.

@@ -1,7 +1,7 @@
 //! Extracts commands and configuration from the pages in `docs/servers`, for [`crate::manual`].
 //!
-//! A procedure is a `##` section, and its commands are in `console` blocks. The paragraph before a
-//! block tells the reader where to run it, and [`Place`] lists the phrases that are recognised.
+//! A procedure is a section or a subsection, with commands in `console` blocks. The paragraph
+//! before a block says where to run it, and [`Place`] lists the phrases that are recognised.
 
 const MEMBERS_PAGE: &str = include_str!("../../../../docs/servers/members.md");
 const OPERATE_PAGE: &str = include_str!("../../../../docs/servers/operate.md");
@@ -44,6 +44,7 @@ impl Block {
     fn parse(prose: &str, code: &str) -> Option<Block> {
         let commands = code
             .strip_prefix("console")?
+            .replace("\\\n", "")
             .lines()
             .filter_map(|line| line.split_once(PROMPTS))
             .map(|(_indent, command)| command.to_owned())
@@ -70,6 +71,7 @@ fn section(heading: &str) -> &'static str {
     PAGES
         .iter()
         .flat_map(|page| page.split("\n## "))
+        .flat_map(|section| section.split("\n### "))
         .find(|section| section.starts_with(heading))
         .unwrap_or_else(|| panic!("the manual has no section {heading:?}"))
 }
