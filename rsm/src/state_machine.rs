@@ -73,7 +73,7 @@ pub trait StateMachine: Snapshot + Send + 'static {
     fn discard(&mut self) {}
 
     /// The version of the machine's behaviour. Increase it when a new build handles an existing
-    /// request differently. Until all servers run the new build, `do_op` must still behave as the
+    /// request differently. Until the new version is activated, `do_op` must still behave as the
     /// old build did: see [`upgraded`](StateMachine::upgraded).
     const VERSION: u32 = 0;
 
@@ -86,9 +86,20 @@ pub trait StateMachine: Snapshot + Send + 'static {
     /// each other about their builds.
     const ANNOUNCES: bool = Self::VERSION > 0;
 
-    /// Activates `version`, now that all servers run it or a later one. Every server calls this
-    /// once, at the same position in the log. To behave differently from now on, record that in a
-    /// new field of the state. The rules of [`do_op`](StateMachine::do_op) apply.
+    /// Activates `version`, now that all servers run it or a later one. Every server calls this at
+    /// the same position in the log. To behave differently from there on, record that in a new
+    /// field of the state, as in `self.has_fee = version >= 1`. The rules of
+    /// [`do_op`](StateMachine::do_op) apply.
+    ///
+    /// **A restart replays the log since the last snapshot with the current build**, including
+    /// earlier requests and earlier calls of this method. So:
+    ///
+    /// - Always compare `version`, which may be lower than [`VERSION`](StateMachine::VERSION). Use
+    ///   `>=`, because a group can skip versions: a new one activates only that of its build.
+    /// - Keep the old behaviour in `do_op` until every server has taken a snapshot after the
+    ///   activation, and for as long as you may restore an older backup with this build. Otherwise
+    ///   acknowledged requests silently get other results. The command `snapshot` makes all servers
+    ///   take one (see docs/services/stored-types.md).
     ///
     /// Just before this call, all new fields of the state are reset to their defaults, because the
     /// servers may have executed earlier requests with different builds.

@@ -122,7 +122,9 @@ impl InitialState {
                     target: "server",
                     "server {id} has started with another initial state than this server, so they \
                      may give different answers. Restart the one that is wrong with the right \
-                     build and settings (see docs/services/stored-types.md)"
+                     build and settings, and then run the command `snapshot`, as you should before \
+                     you roll out any build that changes `do_op` or the initial state (see \
+                     docs/services/stored-types.md)"
                 );
             }
         }
@@ -180,7 +182,8 @@ fn log_missing_snapshot() {
     info!(
         target: "server",
         "there is no snapshot yet, so the log is replayed on this build's initial state. If all \
-         servers have the state with which the cluster began, run the command `snapshot` to make \
-         it permanent. If not, acknowledged writes may be missing: go back to that state"
+         servers have the state with which the cluster began, run the command `snapshot` before \
+         you roll out a build that changes `do_op` or the initial state. If not, acknowledged \
+         writes may be missing: go back to that state"
     );
 }

@@ -3,6 +3,7 @@
 //! [`fixture`] has the service and the machines, and each other module tests one subject.
 
 mod app;
+mod behaviour;
 mod bootstrap;
 mod clients;
 mod files;

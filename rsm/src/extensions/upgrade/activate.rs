@@ -31,9 +31,17 @@ impl Releases {
         }
         if release.version > old_version {
             machine.upgraded(release.version);
+            info!(
+                target: "rsm",
+                "version {} of the service is active. A restart replays the log with the build \
+                 that runs then, so run the command `snapshot` before you roll out a build that \
+                 changes `do_op` or the initial state (see docs/services/stored-types.md)",
+                release.version
+            );
+        } else {
+            info!(target: "rsm", "version {} of the service is active", release.version);
         }
 
-        info!(target: "rsm", "version {} of the service is active", release.version);
         self.record_announcement(release);
         Ok(())
     }

@@ -146,6 +146,20 @@ fn a_restart_repairs_founders_with_a_wrong_setting() {
     simulate(THREE_SEATS, |cluster| check(cluster, [ONE_SEAT, ONE_SEAT, THREE_SEATS]));
 }
 
+/// The founders have disagreed, so none of them has saved its state.
+#[test]
+fn the_advice_to_founders_that_differ_protects_them_from_a_later_build() {
+    simulate(THREE_SEATS, |cluster| {
+        bootstrap_and_sell(cluster, [THREE_SEATS, THREE_SEATS, ONE_SEAT]);
+        assert_warned("and then run the command `snapshot`");
+
+        cluster.program = THREE_SEATS;
+        restart(cluster, 3, ALL);
+        cluster.run("snapshot", ALL, "");
+        assert_sales_survive(cluster, ONE_SEAT);
+    });
+}
+
 #[test]
 fn a_restart_repairs_empty_disks_that_joined_an_older_log_with_a_wrong_setting() {
     const UNSAVED: Program = |line, process| run(Unsaved(seats(3)), line, process);
