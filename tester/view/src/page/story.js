@@ -252,7 +252,7 @@ function drawLabels() {
 }
 
 // Steps may be microseconds apart, so a mark gives way if a later one is in its place: upwards,
-// which keeps its time, and to the left once its lane has no more room. It also moves up from the
+// which keeps its time, and to the left once its lane has no more room. It also moves off the
 // symbol of a crash or a start. A step without a lane is marked on the time axis.
 function drawSteps() {
   const placed = [];
@@ -263,10 +263,12 @@ function drawSteps() {
     let [px, py] = step.home;
     const isSymbol = (mark) => kindsOf(mark)[0] === "life" && Math.abs(x(mark.t) - px) < 2 * MARK;
     const hidesSymbol = isOnLane && lanes[step.lane].marks.some(isSymbol);
+    const below = py + 2 * MARK - 2; // in a low lane, there is no room above the symbol
     if (hidesSymbol && py - 2 * MARK - 2 >= ceiling) py -= 2 * MARK + 2;
+    else if (hidesSymbol && below + MARK <= height) py = below;
     const covers = ({ at }) => Math.abs(at[1] - py) < 2 * MARK && Math.abs(at[0] - px) < 2 * MARK;
     while (placed.some(covers)) {
-      if (py - 2 * MARK - 2 >= ceiling) py -= 2 * MARK + 2;
+      if (py !== below && py - 2 * MARK - 2 >= ceiling) py -= 2 * MARK + 2;
       else [px, py] = [px - 2 * MARK - 4, step.home[1]];
     }
     const isInView = px >= GUTTER && px <= width && py < height && (!isOnLane || py > top0());

@@ -120,6 +120,42 @@ fn a_story_shows_only_its_own_stall_and_leaves_a_crash_visible() {
     screen.assert_shows("details", &["S1's task ticker is stalled for 5 ms at raft.rs:80"]);
 }
 
+/// Shrinking a schedule often leaves a single fault of no duration.
+#[test]
+fn a_story_shows_the_instant_faults_of_the_nemesis() {
+    let Some(mut browser) = Browser::start() else { return };
+    let instant_fault = |row, time, text| Annotation {
+        end: Some(time),
+        ..annotation(row, Kind::Fault, time, text)
+    };
+    let steps = [step(2 * MS, S0, "first"), step(5 * MS, S1, "last")];
+    let mut story = story_of(&steps);
+    story.group = Some(0);
+    let mut run = run_with(story);
+    run.annotations = vec![
+        instant_fault(NEMESIS_ROW, 2 * MS, "crash S0"),
+        instant_fault(NEMESIS_ROW, 3 * MS, "the clock of S1 jumps"),
+        instant_fault("Network", 4 * MS, "S0→S1: cut"), // this one has no effect
+    ];
+
+    // Seven lanes in a laptop's window are too low for a step to be drawn above the crash.
+    let mut trace = Trace::with_servers(7);
+    for server in 0..7 {
+        trace.show(0, server, follower(1).log(&[1]));
+    }
+    trace.restart(2 * MS, S0);
+    trace.show(5 * MS, S1, leader(2).log(&[1]));
+    let is_phone = false;
+    browser.resize(1366, 650, is_phone);
+    Page::render("instant.html", &run, &trace).open_in(&mut browser, "first");
+
+    let labels = browser.value("notes.filter(shown).map((note) => note.label)");
+    assert_eq!(labels, json!(["crash S0", "the clock of S1 jumps"]));
+    let is_step_below_crash = "steps[0].at[1] > wire(steps[0].lane) + MARK";
+    assert_script(&mut browser, is_step_below_crash);
+    assert!(browser.problems.is_empty(), "{:?}", browser.problems);
+}
+
 /// A story of a commit, with more servers, calls and faults than a small window easily holds.
 fn page_of_crowded_story() -> Page {
     // Of seven servers, S0 calls the same three in turn, and then commits an entry.
