@@ -3,6 +3,10 @@
 //! Every server executes the same requests in the same order and must come to the same state. So
 //! nothing here reads a clock, draws random numbers or iterates over a `HashMap`. Nothing panics: a
 //! request that is in the log would stop every server, and again after each restart.
+//!
+//! A restart replays the log with the newest code. So once the service has data, change what a
+//! request does only as docs/services/stored-types.md describes, and run the command `snapshot`
+//! before you roll out a build that changes `do_op` or the initial state.
 
 use std::collections::BTreeMap;
 

@@ -25,6 +25,10 @@ use tester::{Cluster, ClusterOptions, History, ServerSetup, hosted, lab_test};
 use crate::model::TallyModel;
 use crate::random_request;
 
+/// The group begins with the service's own version, whose behaviour the model describes.
+const OLD_VERSION: u32 = tally::machine::Tally::VERSION;
+const NEW_VERSION: u32 = OLD_VERSION + 1;
+
 /// The old build.
 mod before {
     use super::*;
@@ -43,6 +47,12 @@ mod before {
     impl StateMachine for Machine {
         type Request = Input;
         type Reply = Option<Reply>;
+
+        const VERSION: u32 = OLD_VERSION;
+
+        fn upgraded(&mut self, version: u32) {
+            self.own.upgraded(version);
+        }
 
         fn do_op(&mut self, Input::Own(request): Input) -> Option<Reply> {
             Some(self.own.do_op(request))
@@ -81,10 +91,14 @@ mod after {
         type Request = Input;
         type Reply = Option<Reply>;
 
-        const VERSION: u32 = 1;
+        const VERSION: u32 = NEW_VERSION;
 
-        fn upgraded(&mut self, _version: u32) {
-            self.is_upgraded = true;
+        /// A restart replays the log, so this build also executes the old version's activation.
+        fn upgraded(&mut self, version: u32) {
+            if version == OLD_VERSION {
+                self.own.upgraded(version);
+            }
+            self.is_upgraded = version >= NEW_VERSION;
         }
 
         fn do_op(&mut self, input: Input) -> Option<Reply> {
