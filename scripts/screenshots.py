@@ -1,0 +1,71 @@
+"""Takes the book's screenshots, and tells whether one still shows its web page.
+
+Pixels depend on the browser and the fonts, so they cannot be compared between machines. Instead,
+each PNG file has a comment with a hash of the page's HTML, and checking that needs no browser.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+import zlib
+from pathlib import Path
+
+BROWSER_OPTIONS = [
+    "--headless",
+    "--no-sandbox",
+    "--disable-gpu",
+    "--disable-background-networking",
+    "--hide-scrollbars",
+    "--window-size=1366,768",
+    "--virtual-time-budget=1000",  # the page's scripts get a second to draw
+]
+BROWSER_TIMEOUT_SECONDS = 120
+END_CHUNK_BYTES = 12  # IEND, which must stay the last chunk of a PNG file
+
+# The page of a run names lines of the sources, which move with every edit although the run stays.
+LINE_NUMBER = re.compile(r"(?<=\.rs)(:\d+)+")
+
+
+def hash_chunk(html: str) -> bytes:
+    """Returns the PNG chunk that identifies a page."""
+    digest = hashlib.sha256(LINE_NUMBER.sub("", html).encode()).hexdigest()
+    data = f"Comment\0page {digest}".encode()
+    body = b"tEXt" + data
+    return len(data).to_bytes(4, "big") + body + zlib.crc32(body).to_bytes(4, "big")
+
+
+def shows(picture: bytes, html: str) -> bool:
+    return hash_chunk(html) in picture
+
+
+def take(html: str) -> bytes:
+    """Returns a PNG file of the page, as a laptop shows it."""
+    program = os.environ.get("CHROMIUM", "chromium")
+    if not shutil.which(program):
+        raise OSError(f"a new screenshot needs {program}; install it, or set CHROMIUM")
+
+    with tempfile.TemporaryDirectory() as folder:
+        page = Path(folder, "page.html")
+        page.write_text(html, encoding="utf-8")
+        file = Path(folder, "page.png")
+        paths = [f"--user-data-dir={folder}/browser", f"--screenshot={file}", str(page)]
+        try:
+            result = subprocess.run(
+                [program, *BROWSER_OPTIONS, *paths],
+                check=False,
+                capture_output=True,
+                text=True,
+                timeout=BROWSER_TIMEOUT_SECONDS,
+            )
+        except subprocess.TimeoutExpired as error:
+            raise OSError(f"{program} took no screenshot within {error.timeout:.0f} s") from error
+        if not file.exists():
+            raise OSError(f"{program} took no screenshot:\n{result.stderr}")
+        picture = file.read_bytes()
+
+    return picture[:-END_CHUNK_BYTES] + hash_chunk(html) + picture[-END_CHUNK_BYTES:]
