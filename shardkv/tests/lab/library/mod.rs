@@ -9,3 +9,4 @@ mod late_requests_5c;
 mod misuse_5a;
 mod operators_5b;
 mod reports;
+mod store_5a;
