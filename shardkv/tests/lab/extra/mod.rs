@@ -14,6 +14,7 @@ mod moves_5a;
 mod new_groups_5a;
 mod old_requests;
 mod outages;
+mod rejoining_5a;
 mod repeated_5a;
 mod rivals_5c;
 mod scope_5a;
