@@ -9,14 +9,15 @@
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Version};
-use labrt::{Instant, oneshot};
+use labrt::Instant;
+use labrt::channel::{self, Sender};
 use shardkv::Change;
 use tester::kv::TestClerk;
 use tester::{Finding, Findings, ServerName, lab_test, run_time};
 
 use super::move_fixture::Method;
 use crate::dataset::Dataset;
-use crate::harness::{FIRST_GID, Fixture, in_background};
+use crate::harness::{FIRST_GID, Fixture};
 use crate::witness::Controller;
 
 const KEY: &str = "k";
@@ -59,12 +60,20 @@ fn a_request_for_a_group_that_is_down_times_out_5a() {
         fixture.group(FIRST_GID).shutdown();
         let down_at = run_time();
         let deadline = labrt::now() + downtime();
-        let get = start_request(reader, Method::Get, deadline);
-        let put = start_request(writer, Method::Put, deadline);
+        let (sender, returns) = channel::unbounded();
+        start_request(reader, Method::Get, deadline, sender.clone());
+        start_request(writer, Method::Put, deadline, sender);
 
-        for (method, request) in [(Method::Get, get), (Method::Put, put)] {
-            let returned = request.recv_timeout(deadline + LATE_MARGIN - labrt::now()).ok();
+        // Each is checked as it returns, so that a report has the time of its mistake.
+        let mut waiting = vec![Method::Get, Method::Put];
+        while let Some(&oldest) = waiting.first() {
+            let Ok((method, returned)) =
+                returns.recv_timeout(deadline + LATE_MARGIN - labrt::now())
+            else {
+                Findings::of_run().fail(explain_missed_deadline(oldest, down_at, None))
+            };
             check_timed_out(method, down_at, returned);
+            waiting.retain(|&other| other != method);
         }
         fixture.finish();
     });
@@ -75,27 +84,27 @@ fn start_request(
     clerk: TestClerk,
     method: Method,
     deadline: Instant,
-) -> oneshot::Receiver<ReturnedRequest> {
-    in_background(move || {
+    returns: Sender<(Method, ReturnedRequest)>,
+) {
+    tester::spawn(move || {
         let result = match method {
             Method::Get => clerk.get_until(deadline, KEY).map(drop),
             Method::Put => clerk.put_until(deadline, KEY, "v", Version::ZERO),
         };
-        Returned { result, time: run_time() }
-    })
+        let _ = returns.send((method, Returned { result, time: run_time() }));
+    });
 }
 
-/// Checks a request that began at `down_at`. `returned` is `None` if it is still waiting.
-fn check_timed_out(method: Method, down_at: Duration, returned: Option<ReturnedRequest>) {
+/// Checks a request that began at `down_at`.
+fn check_timed_out(method: Method, down_at: Duration, returned: ReturnedRequest) {
     /// How early the call may return, since a clerk may give up instead of pausing beyond its
     /// deadline.
     const EARLY_MARGIN: Duration = Duration::from_millis(200);
 
     let earliest = down_at + downtime() - EARLY_MARGIN;
-    let has_timed_out =
-        returned.is_some_and(|call| call.result == Err(Error::TimedOut) && call.time >= earliest);
+    let has_timed_out = returned.result == Err(Error::TimedOut) && returned.time >= earliest;
     if !has_timed_out {
-        Findings::of_run().fail(explain_missed_deadline(method, down_at, returned));
+        Findings::of_run().fail(explain_missed_deadline(method, down_at, Some(returned)));
     }
 }
 
@@ -224,10 +233,12 @@ fn explain_failed_change(Roles { new_gid, down_gid }: Roles, timeline: &Timeline
     let down_group = [ServerName::new(down_gid, 0)];
     let new_group = [ServerName::new(new_gid, 0)];
     let beginning = format!("the test starts a change that moves shards from G1 to G{new_gid}");
-    Finding::new("a change waits for its groups, and then finishes", observed)
+    let mut finding = Finding::new("a change waits for its groups, and then finishes", observed)
         .not_safety()
         .step(down_at, down_group, format!("G{down_gid} is shut down"))
-        .step(down_at, new_group, beginning)
-        .step(restarted_at, down_group, format!("G{down_gid} is restarted"))
-        .step(time, new_group, format!("`change_config_to` {outcome}"))
+        .step(down_at, new_group, beginning);
+    if !is_before_restart {
+        finding = finding.step(restarted_at, down_group, format!("G{down_gid} is restarted"));
+    }
+    finding.step(time, new_group, format!("`change_config_to` {outcome}"))
 }

@@ -24,7 +24,7 @@ use super::{
 const MOVING_KEYS: usize = 4;
 
 /// The two operations of a clerk, for tests that try both.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub enum Method {
     Get,
     Put,
