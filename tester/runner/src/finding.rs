@@ -43,6 +43,8 @@ pub struct Finding {
     pub(crate) facts: Facts,
     /// The time of the earlier event that the observation contradicts.
     pub(crate) caused_at: Option<Duration>,
+    /// The time at which progress stopped, if the finding is about a call that hangs.
+    pub(crate) stuck_since: Option<Duration>,
     /// The time at which it was recorded.
     pub(crate) seen_at: Duration,
     pub(crate) hint: Option<String>,
@@ -60,6 +62,7 @@ impl Finding {
             observed: one_line(&observed.into()),
             facts: Facts::default(),
             caused_at: None,
+            stuck_since: None,
             seen_at: Duration::ZERO,
             hint: None,
             scenario: None,
@@ -91,6 +94,14 @@ impl Finding {
     /// initially shows the time from that event to the observation.
     pub fn caused_at(mut self, time: Duration) -> Finding {
         self.caused_at = Some(time);
+        self
+    }
+
+    /// Says that only futile retries have followed this [time](run_time). If the report cannot
+    /// trace the whole run, it traces the events that lead up to that time.
+    #[doc(hidden)]
+    pub fn stuck_since(mut self, time: Duration) -> Finding {
+        self.stuck_since = Some(time);
         self
     }
 
@@ -131,6 +142,13 @@ impl Finding {
     #[doc(hidden)]
     pub fn expects_call(self, time: Duration, server: impl fmt::Display) -> Finding {
         self.about(Topic::ExpectedCall { since: nanos(time), server: server.to_string() })
+    }
+
+    /// Adds the writes of controllers to the node `store`, and the reads that they were based on.
+    /// The story may then have up to 14 steps.
+    #[doc(hidden)]
+    pub fn race_at(self, store: impl fmt::Display) -> Finding {
+        self.about(Topic::RaceAt(store.to_string()))
     }
 
     /// Adds a step with the last request of `from` that `to` has handled, and its reply.

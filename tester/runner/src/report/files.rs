@@ -10,8 +10,8 @@
 //!
 //! The first run records no events, so it is repeated under its seed with tracing. If the
 //! [budget](crate::budget) does not cover all events, only those that lead up to the mistake are
-//! written. The trace then yields the *story* of the failure, a few numbered steps that the
-//! terminal and the page both show.
+//! written, which in a stuck run are those of its [onset](super::onset). The trace then yields the
+//! *story* of the failure, a few numbered steps that the terminal and the page both show.
 
 use std::fs;
 use std::io;
@@ -20,8 +20,11 @@ use std::path::Path;
 use view::explain::Explanation;
 use view::trace::{TEXT_FILE, TRACE_FILE};
 
-use super::page::{add_artifact, page_header, write_page};
-use super::repetition::{Traced, find_divergence, trace};
+use super::onset::Onset;
+use super::page::{
+    add_artifact, explain_without_trace, page_header, write_page, write_page_of_onset,
+};
+use super::repetition::{NOT_DETERMINISTIC, Traced, find_divergence, trace};
 use crate::outcome::Outcome;
 use crate::record::Written;
 use crate::run::Case;
@@ -67,6 +70,15 @@ pub(super) fn write_files(case: Case<'_>, outcome: &Outcome) -> Files {
     files
 }
 
+/// The result of writing a log, and the page that is made from its trace.
+struct TraceFiles {
+    log: io::Result<()>,
+    /// The story on the page.
+    explanation: io::Result<Explanation>,
+    /// How the traced run has differed from one without tracing.
+    divergence: Option<String>,
+}
+
 /// Writes the files that depend on the artifacts and the trace, and lists all files for the report.
 struct FolderWriter<'a> {
     case: Case<'a>,
@@ -84,37 +96,84 @@ impl FolderWriter<'_> {
 
         let mut page = page_header(self.case.test, second_run.unwrap_or(self.first_run));
         self.add_artifacts(&mut page, artifacts);
-        let explanation = write_page(folder, &mut page, second_run, &traced.extent);
-        self.write_run_file(&page);
-
-        self.list("log", &folder.join(TEXT_FILE), &traced.written);
-        self.list("trace", &folder.join(TRACE_FILE), &Ok(()));
-        self.list("page", &folder.join(view::PAGE_FILE), &explanation);
-        Files {
-            lines: self.lines,
+        let mut trace_files = TraceFiles {
+            explanation: write_page(folder, &mut page, second_run, &traced.extent),
+            log: traced.written,
             divergence: find_divergence(self.case, self.first_run, &traced.outcome),
-            second_run: second_run.cloned(),
-            explanation: explanation.unwrap_or_default(),
+        };
+
+        if let Some(onset) = second_run.and_then(|run| Onset::find(run, &page))
+            && onset.is_missing_from(&traced.extent)
+            && let Some(onset_files) = self.write_onset(&onset, &mut page)
+        {
+            let ending = trace_files.explanation.unwrap_or_default();
+            let explanation = onset_files.explanation.map(|story| onset.add_ending(story, ending));
+            trace_files = TraceFiles { explanation, ..onset_files };
         }
+        Files { second_run: second_run.cloned(), ..self.finish(&page, trace_files) }
     }
 
-    /// Writes only `run.json`, because the run was not repeated or its log could not be created.
+    /// Writes `run.json` for a run that was not repeated, or whose log could not be created. A run
+    /// that is merely too long gets a trace of its onset, or else the steps that its check gives.
     fn finish_without_trace(
         mut self,
         artifacts: Vec<Written>,
         log_error: Option<io::Error>,
     ) -> Files {
-        let mut page = page_header(self.case.test, self.first_run);
+        let first_run = self.first_run;
+        let mut page = page_header(self.case.test, first_run);
         self.add_artifacts(&mut page, artifacts);
-        self.write_run_file(&page);
 
+        let mut explanation = Explanation::default();
         if let Some(error) = log_error {
             self.list_error("log", &error);
-        } else if self.first_run.is_hung() {
+        } else if first_run.is_hung() {
             let line = "log: none, because repeating the run would take just as long";
             self.lines.push(line.to_owned());
+        } else if first_run.seed.is_some() {
+            if let Err(error) = page.read_files(self.folder) {
+                self.list_error("page", &error);
+            } else if let Some(onset) = Onset::find(first_run, &page)
+                && let Some(onset_files) = self.write_onset(&onset, &mut page)
+            {
+                return self.finish(&page, onset_files);
+            }
+            explanation = explain_without_trace(&page, first_run);
         }
-        Files { lines: self.lines, ..Files::default() }
+
+        self.write_run_file(&page);
+        Files { lines: self.lines, explanation, ..Files::default() }
+    }
+
+    /// Writes the log, the trace and the page for the onset of a stuck run, if that is affordable.
+    fn write_onset(&mut self, onset: &Onset, page: &mut view::Run) -> Option<TraceFiles> {
+        let traced = match onset.trace(self.case, self.first_run, self.folder) {
+            Ok(traced) => traced?,
+            Err(error) => {
+                self.list_error("log", &error);
+                return None;
+            }
+        };
+
+        let evidence = traced.is_repeatable.then_some(&onset.evidence);
+        Some(TraceFiles {
+            log: traced.written,
+            explanation: write_page_of_onset(self.folder, page, evidence),
+            divergence: (!traced.is_repeatable).then(|| NOT_DETERMINISTIC.to_owned()),
+        })
+    }
+
+    /// Writes `run.json`, and lists the files that come from a trace.
+    fn finish(mut self, page: &view::Run, trace_files: TraceFiles) -> Files {
+        let TraceFiles { log, explanation, divergence } = trace_files;
+        let folder = self.folder;
+        self.write_run_file(page);
+
+        self.list("log", &folder.join(TEXT_FILE), &log);
+        self.list("trace", &folder.join(TRACE_FILE), &Ok(()));
+        self.list("page", &folder.join(view::PAGE_FILE), &explanation);
+        let explanation = explanation.unwrap_or_default();
+        Files { lines: self.lines, divergence, second_run: None, explanation }
     }
 
     /// Lists the artifacts, and adds those that were written to the page.

@@ -9,7 +9,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use view::explain::Explanation;
+use view::explain::{Evidence, Explanation};
 use view::trace::{Extent, TRACE_FILE};
 use view::{HistoryFile, Timeline};
 
@@ -95,4 +95,35 @@ pub(super) fn write_page(
         explanation.clue = None;
     }
     Ok(explanation)
+}
+
+/// Like [`write_page`], for the trace of a stuck run's [onset](super::onset). The page opens at the
+/// end of that trace. It has no story if there is no `evidence` that fits the trace.
+pub(super) fn write_page_of_onset(
+    folder: &Path,
+    page: &mut view::Run,
+    evidence: Option<&Evidence>,
+) -> io::Result<Explanation> {
+    let mut timeline = Timeline::open(&folder.join(TRACE_FILE))?;
+    timeline.add_histories(page);
+    let explanation = match evidence {
+        Some(evidence) => timeline.explain_onset(page, evidence),
+        None => Explanation::default(),
+    };
+
+    page.focus = Some(timeline.end());
+    page.since = None;
+    page.story.clone_from(&explanation.story);
+    fs::write(folder.join(view::PAGE_FILE), timeline.into_page(page))?;
+    Ok(explanation)
+}
+
+/// The story of a run that is too long to trace. It has only the steps that the check has given.
+pub(super) fn explain_without_trace(page: &view::Run, outcome: &Outcome) -> Explanation {
+    match evidence(outcome) {
+        Some(evidence) if !evidence.steps.is_empty() => {
+            Timeline::default().explain(page, &evidence)
+        }
+        _ => Explanation::default(),
+    }
 }

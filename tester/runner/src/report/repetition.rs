@@ -24,10 +24,10 @@ use crate::run::{Case, RunConfig, run_with};
 use crate::settings::{Backend, Mode};
 
 /// What the user can do if the budget has not been enough for the trace.
-const REPLAY_ADVICE: &str = "LAB_REPLAY=1 writes everything";
+pub(super) const REPLAY_ADVICE: &str = "LAB_REPLAY=1 writes everything";
 
 /// The conclusion if two runs have differed, but the first difference cannot be shown.
-const NOT_DETERMINISTIC: &str =
+pub(super) const NOT_DETERMINISTIC: &str =
     "The code under test is not deterministic: see docs/testing/simulator-rules.md";
 
 /// The number of runs after which the search for a difference gives up.

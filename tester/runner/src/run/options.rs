@@ -35,6 +35,8 @@ pub struct TestOptions {
     pub input: Option<Arc<str>>,
     /// See [`one_run_at_a_time`](TestOptions::one_run_at_a_time).
     pub(crate) is_serial: bool,
+    /// In the simulation: the time at which a report cuts its repetition of a stuck run short.
+    pub(crate) stops_at: Option<Duration>,
 }
 
 impl Default for TestOptions {
@@ -48,6 +50,7 @@ impl Default for TestOptions {
             pauses: labrt::sim::Pauses::LABS,
             input: None,
             is_serial: false,
+            stops_at: None,
         }
     }
 }

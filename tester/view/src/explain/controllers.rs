@@ -16,9 +16,12 @@ use super::Weight::{Background, Essential, Helpful};
 use super::clients::RECENT_REQUESTS;
 use super::draft::MAX_STEPS_WITH_MOVES;
 use super::{Draft, Remark, Step, Topic, Weight};
-use crate::text::has_field;
+use crate::text::{has_field, mask_strings};
 use crate::time::{Nanos, RUN_START};
 use crate::timeline::{Call, Lane, MethodId};
+
+/// The maximum number of steps in a story of two controllers, each with a few reads and writes.
+const MAX_STEPS_OF_RACE: usize = 14;
 
 impl<'a> Draft<'a> {
     /// The calls that controllers have sent from `since` to the failure.
@@ -34,6 +37,15 @@ impl<'a> Draft<'a> {
     /// Whether a controller has ever sent a request with `field`.
     pub(super) fn is_field_in_use(&self, field: &str) -> bool {
         self.controller_calls(RUN_START).iter().any(|call| self.request_has_field(call, field))
+    }
+
+    /// Whether a controller has ever sent a request that has the name of `field` with some number.
+    pub(super) fn is_name_of_field_in_use(&self, field: &str) -> bool {
+        let name = field.trim_end_matches(char::is_numeric);
+        self.controller_calls(RUN_START).iter().any(|call| {
+            let structure = mask_strings(self.timeline.request_text(call));
+            structure.split_once(name).is_some_and(|(_, value)| value.starts_with(char::is_numeric))
+        })
     }
 
     /// For each method, adds the last request with `field` that a controller has sent since the
@@ -71,6 +83,50 @@ impl<'a> Draft<'a> {
             if !to_group.any(|call| self.request_has_field(call, field)) {
                 let text = format!("from here on, G{group} is sent no request with `{field}`");
                 self.propose(Essential, Step::new(*since, vec![server.clone()], text));
+                self.max_steps = MAX_STEPS_WITH_MOVES;
+            }
+        }
+    }
+
+    /// The node that the check has named with [`Topic::RaceAt`].
+    pub(super) fn node_of_race(&self) -> Option<Lane> {
+        self.evidence.topics.iter().find_map(|topic| match topic {
+            Topic::RaceAt(node) => self.timeline.lanes.find(node),
+            _ => None,
+        })
+    }
+
+    /// Adds the updates that controllers have sent to `store` during the story, each with the read
+    /// before it. A controller that acts in a step but sends no update shows its last reads.
+    pub(super) fn add_race_at(&mut self, store: Lane) {
+        let timeline = self.timeline;
+        let mut calls_by_controller: BTreeMap<Option<Lane>, Vec<&Call>> = BTreeMap::new();
+        for call in self.controller_calls(self.start()) {
+            if call.to == Some(store) && (timeline.method(call).is_update || call.is_answered()) {
+                calls_by_controller.entry(call.from).or_default().push(call);
+            }
+        }
+
+        self.max_steps = MAX_STEPS_OF_RACE;
+        for (controller, mut calls) in calls_by_controller {
+            calls.dedup_by(|next, call| next.has_same_request(call) && next.has_same_result(call));
+            if calls.iter().any(|call| timeline.method(call).is_update) {
+                self.add_updates_with_reads(&calls);
+            } else if self.steps().any(|step| step.actor(timeline) == controller) {
+                self.add_last_reads(&calls);
+            }
+        }
+    }
+
+    /// Adds the latest updates among the `calls` of one controller, each with the call before it.
+    fn add_updates_with_reads(&mut self, calls: &[&Call]) {
+        for (position, call) in calls.iter().enumerate().rev().take(MAX_STEPS_OF_RACE) {
+            if !self.timeline.method(call).is_update {
+                continue;
+            }
+            self.add_call(Essential, call);
+            if let Some(previous) = calls[..position].last() {
+                self.add_call(Helpful, previous);
             }
         }
     }

@@ -264,7 +264,7 @@ fn is_prompt_arrival(step: &Step, sending: &Step) -> bool {
 }
 
 /// The step with a text of one line and of limited length.
-fn printable(step: &Step) -> Step {
+pub(super) fn printable(step: &Step) -> Step {
     let mut text = one_line(&step.text);
     if let Some((excess, _)) = text.char_indices().nth(MAX_STEP_CHARS) {
         text.replace_range(excess.., "…");

@@ -37,6 +37,8 @@ pub struct Evidence {
     pub is_over_time: bool,
     /// A service runs on Raft. The trace shows that only if the service has clients.
     pub has_service: bool,
+    /// The story ends long before the failure, so what holds at its end may not last.
+    pub(crate) ends_early: bool,
 }
 
 /// Something that a check wants the story to cover.
@@ -63,6 +65,8 @@ pub enum Topic {
     SnapshotSizes,
     /// Whether a server's log has lost entries in memory, or only on its disk.
     SavedLog,
+    /// The writes of competing controllers to this node, and the reads that they were based on.
+    RaceAt(String),
 }
 
 /// The nodes that a failure is about.

@@ -149,6 +149,11 @@ impl Draft<'_> {
     /// Adds the requests that the check has asked for, or else the latest ones of the controllers
     /// and of a client among the subjects.
     fn add_requests_of_clients(&mut self, subjects: &[Lane]) {
+        if let Some(store) = self.node_of_race() {
+            self.add_race_at(store);
+            return;
+        }
+
         // A solution with its own RPCs may lack the field that the check asks for.
         if let Some(field) = self.evidence.wanted_field()
             && self.is_field_in_use(field)
@@ -156,6 +161,13 @@ impl Draft<'_> {
             self.add_calls_with_field(field);
             self.add_missing_calls(field);
             return;
+        }
+
+        // If requests have the field only with other values, this one may have been skipped.
+        if let Some(field) = self.evidence.wanted_field()
+            && self.is_name_of_field_in_use(field)
+        {
+            self.add_missing_calls(field);
         }
 
         self.add_controller_updates(Helpful, self.start(), subjects);

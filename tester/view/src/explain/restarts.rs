@@ -63,6 +63,8 @@ impl<'a> Draft<'a> {
     pub(super) fn add_outage(&mut self, server: Lane) {
         let Some(outage) = self.timeline.outage(server, self.end) else { return };
         let action = match outage.kind {
+            Crash if self.evidence.ends_early => "crashes",
+            ShutDown if self.evidence.ends_early => "is shut down",
             Crash => "crashes, and stays down",
             ShutDown => "is shut down, and stays down",
             Kill => "is killed",

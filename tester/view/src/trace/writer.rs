@@ -39,6 +39,8 @@ pub struct Writer {
 pub struct Extent {
     /// The number of events that are left out at the beginning.
     pub before: u64,
+    /// The time of the last of those, in nanoseconds.
+    pub lost_until: Option<u64>,
     pub kept: u64,
     /// The number of events that are left out at the end.
     pub after: u64,
@@ -236,7 +238,9 @@ impl Window {
         } else {
             self.extent.before += 1;
             self.records.push_back(record.clone());
-            self.records.pop_front()
+            let evicted = self.records.pop_front()?;
+            self.extent.lost_until = Some(evicted.t);
+            Some(evicted)
         }
     }
 }

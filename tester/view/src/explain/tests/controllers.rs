@@ -104,6 +104,9 @@ fn a_group_that_gets_no_request_is_a_step_if_another_one_gets_it() {
     report.assert_step("from here on, G1 is sent no request with `shard: 1`");
     assert_eq!(report.count("no request"), 1);
 
+    // The mover has skipped this shard altogether.
+    assert_eq!(with_request("Install {shard: 2}").count("no request"), 2);
+
     // This solution has another name for the field, so its absence proves nothing.
     with_request("Install {id: 1}").assert_omits("no request");
 }
@@ -143,6 +146,21 @@ fn a_controller_that_repeats_a_request_shows_how_often() {
 
     explain_step_of_mover(&trace, SECOND, "it begins")
         .assert_mentions("the reply is Version; it sends this 3 more times");
+}
+
+#[test]
+fn a_race_shows_each_write_to_the_store_with_the_read_before_it() {
+    let mut trace = trace_with_mover();
+    trace.send(2 * SECOND, CLIENT, S0, "Get {unrelated}").reply("0");
+    trace.send(3 * SECOND, CLIENT, S0, "Get {next}").reply("4");
+    trace.send(4 * SECOND, CLIENT, S0, "Put {next}").reply("ok");
+    trace.send(5 * SECOND, CLIENT, S1, "Freeze {shard: 1}").reply("data");
+    trace.send(6 * SECOND, CLIENT, S0, "Get {current}").reply("6");
+    trace.send(7 * SECOND, CLIENT, S0, "Put {current}").reply("ok");
+    trace.send(8 * SECOND, CLIENT, S0, "Put {none}").reply("ok");
+
+    let report = explain_move(&trace, &[Topic::RaceAt(trace.name(S0))]);
+    assert_eq!(report.seconds(), [1, 3, 4, 6, 7, 8, 10]);
 }
 
 /// Only whole names are replaced.
