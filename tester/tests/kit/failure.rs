@@ -5,6 +5,7 @@
 
 mod histories;
 mod replays;
+mod stuck;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
