@@ -13,6 +13,7 @@ use tester::{assert_eq, fatal, lab_test};
 use crate::dataset::{Dataset, KEYS};
 use crate::harness::{FIRST_GID, Fixture, GROUPS, Network, group_entry_as};
 use crate::proxy::Proxy;
+use crate::witness::DELETION_HINT;
 
 /// A second group joins. Some of the keys move to it, and the others stay.
 #[test]
@@ -67,7 +68,8 @@ fn delete_basic_5a() {
             fatal!(
                 "the snapshots of G1 and G{gid} have {old_owner_bytes} and {new_owner_bytes} bytes \
                  after {moved} of {KEYS} keys moved to G{gid}, and that of G1 had {bytes_before} \
-                 before; this breaks the rule \"a former owner deletes the shard\""
+                 before; this breaks the rule \"a former owner deletes the shard\"\n\
+                 hint: {DELETION_HINT}"
             );
         }
 

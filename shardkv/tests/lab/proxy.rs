@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use shardkv::Connect;
 use tester::{Client, ServerName, run_time};
 
-pub use recent::{RecentCalls, Reply, SentRequest};
+pub use recent::{RecentCalls, Reply, RequestCounts, SentRequest};
 
 /// The server on which controllers store the configuration.
 pub const STORE_SERVER: ServerName = ServerName::new(0, 0);
@@ -171,6 +171,11 @@ impl Proxy {
         self.state.lock().recent
     }
 
+    /// Counts the caller's requests from zero, because one of its functions is being called.
+    pub fn reset_request_counts(&self) {
+        self.state.lock().recent.counts = RequestCounts { since: run_time(), ..Default::default() };
+    }
+
     /// Whether the test lets calls through: the gate is open, and the client is connected.
     pub fn is_unblocked(&self) -> bool {
         !self.is_closed() && self.client.reaches(STORE_SERVER)
@@ -317,10 +322,7 @@ impl Proxy {
     fn forward(&self, PendingCall { call, answer }: PendingCall) {
         let method = call.request.method;
         let server = self.state.lock().routing.destination(call.server);
-        if server != STORE_SERVER {
-            let request = SentRequest { server, method, sent_at: run_time() };
-            self.state.lock().recent.request = Some(request);
-        }
+        self.state.lock().recent.record_request(server, method);
 
         let state = Arc::clone(&self.state);
         let record_and_answer = Answer::from_fn(move |outcome| {

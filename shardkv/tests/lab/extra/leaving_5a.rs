@@ -12,6 +12,7 @@ use super::marker::{DELETION_RULE, InjectedFault, MARKER_BYTES, Marker, all_cont
 use super::move_fixture::{MoveFixture, long_test};
 use crate::dataset::{Dataset, KEYS};
 use crate::harness::{FIRST_GID, Fixture};
+use crate::witness::DELETION_HINT;
 
 /// Group 1 gives half of its shards away, and then leaves but keeps running. Catches: a controller
 /// that expects a group that leaves to be shut down, and one that deletes only some of the shards.
@@ -103,6 +104,8 @@ fn explain_kept_key(
     let new_owner = [ServerName::new(new_gid, 0)];
     Finding::new(DELETION_RULE, observed)
         .not_safety()
+        .hint(DELETION_HINT)
+        .calls_with("shard", shard)
         .nodes(old_owner)
         .caused_at(changed_at)
         .step(written_at, old_owner, format!("G1 has stored {key} in shard {shard}"))

@@ -10,6 +10,7 @@ use tester::kv::{TestClerk, rand_value};
 use tester::{Finding, Findings, run_time};
 
 use super::move_fixture::{MOVING_SHARD, MoveFixture, nth_key};
+use crate::witness::DELETION_HINT;
 
 pub const DELETION_RULE: &str = "a former owner deletes the shard";
 
@@ -79,6 +80,7 @@ impl Marker {
         let returned_at = fixture.witness.controller_returned_at();
         Finding::new(DELETION_RULE, observed)
             .not_safety()
+            .hint(DELETION_HINT)
             .nodes([fixture.wait_for_leader(*owner)])
             .calls_with("shard", MOVING_SHARD)
             .step(fault.injected_at, &controller, &fault.description)

@@ -13,7 +13,7 @@ mod scenarios;
 
 use std::time::Duration;
 
-use kvapi::{Clerk as _, Version};
+use kvapi::{Clerk as _, Get, GetArgs, Version};
 use shardkv::{Change, Gid, ShardClerk, ShardId};
 use tester::{Findings, fatal, run_time};
 
@@ -33,8 +33,7 @@ const JOINING_GID: u64 = 2;
 
 // ---- calls that do not return ----
 
-/// The clerk retries for a minute, so the first report has only the end of the trace. The
-/// controller's last call is then missing from the story, and only a replay shows it.
+/// The clerk retries for a minute, which is more than a report can trace. It shows the move anyway.
 #[test]
 fn a_clerk_that_waits_for_a_frozen_shard_tells_of_the_move() {
     let scenario: Scenario = |fixture| {
@@ -43,22 +42,20 @@ fn a_clerk_that_waits_for_a_frozen_shard_tells_of_the_move() {
         let _ = fixture.kv.get(&clerk, &frozen_key);
     };
 
-    let report = first_report("frozen_shard", scenario);
-    let phrases =
-        ["out of budget: ", "controller 2 begins a change in which", "clerk 0 calls Get("];
-    assert_in_order(&report, &phrases);
-    assert!(!report.contains("becomes leader"), "the election was long before:\n{report}");
-
     let phrases = [
         "a reachable owner serves its shard",
         "hint: the move has begun but never ended",
+        "out of budget: the log covers only",
         "controller 2 begins a change in which",
         "controller 2 sends G1.S",
         "FreezeShard",
         "clerk 0 calls Get(",
+        "Err(WrongGroup)",
+        "the log ends here",
         "has still not returned; it last sent Get to G1.S",
+        "its requests since",
     ];
-    assert_in_order(&replayed_report("frozen_shard", scenario), &phrases);
+    assert_in_order(&first_report("frozen_shard", scenario), &phrases);
 }
 
 /// A group accepts writes to its new shards, and then forgets them. The move has evidently worked,
@@ -117,6 +114,32 @@ fn a_controller_that_is_stuck_at_the_store_is_not_said_to_wait_for_a_group() {
         Findings::of_run().fail(finding)
     });
     assert_in_order(&report, &["has not returned for 10 s; since ", "has called only the store"]);
+}
+
+/// A clerk calls a group that has left for 10 s, and reads the store only then. The test sends the
+/// requests in its place.
+#[test]
+fn a_query_after_the_last_request_does_not_excuse_a_clerk() {
+    const ATTEMPTS: u32 = 10;
+
+    let report = first_report("late_query", |fixture| {
+        move_all_shards_to(fixture, fixture.new_gid());
+        let proxy = Proxy::new(&fixture.cluster().make_client());
+        let args = GetArgs { key: "k".to_owned() };
+        let called_at = run_time();
+        for _ in 0..ATTEMPTS {
+            labrt::sleep(PAUSE);
+            proxy.connect()("server-1-0").call::<Get>(&args).unwrap_err();
+        }
+        proxy.connect()(&STORE_SERVER.to_string()).call::<Get>(&args).unwrap();
+
+        let function = Function::Clerk { method: "Get", key: args.key };
+        let finding = fixture.witness.with_facts(|facts| {
+            explain_stuck_call(facts, &function, &proxy, called_at, ATTEMPTS * PAUSE)
+        });
+        Findings::of_run().fail(finding)
+    });
+    assert_in_order(&report, &["hint: ", "after silence?", "10 to groups, 1 to the store"]);
 }
 
 /// Group 2 runs on servers that traces call G7. The story must connect the two names, and must not
@@ -181,8 +204,14 @@ fn a_false_done_is_told_with_the_controller_that_has_returned_it() {
         fatal!("the end");
     });
 
-    let phrases =
-        ["controller 2 calls change_config_to", "another configuration 2 becomes current"];
+    let phrases = [
+        "hint: two changes wanted this number",
+        "controller 2 calls change_config_to",
+        "controller 1 begins a different change",
+        "controller 1 sends store Get",
+        "controller 1 sends store Put",
+        "another configuration 2 becomes current",
+    ];
     assert_in_order(&report, &phrases);
 }
 
@@ -203,8 +232,13 @@ fn a_rejected_put_whose_value_shows_is_told_from_its_call() {
         fatal!("the end");
     });
 
-    let phrases =
-        ["calls Put(k, version 0)", "ErrVersion after a reply from G1", "G1 answers", "version 1"];
+    let phrases = [
+        "no reply or ErrWrongLeader",
+        "calls Put(k, version 0)",
+        "ErrVersion after a reply from G1",
+        "G1 answers",
+        "version 1",
+    ];
     assert_in_order(&report, &phrases);
 }
 
@@ -246,6 +280,16 @@ fn a_story_follows_a_shard_through_every_move_and_blames_only_a_former_owner() {
         "G3 answers",
     ];
     assert_in_order(&report, &phrases);
+}
+
+/// The new owner of a shard goes back to an older version, as after a repeated install.
+#[test]
+fn a_write_that_a_new_owner_loses_points_to_the_install() {
+    let report = first_report("reinstalled", |fixture| {
+        move_all_shards_to(fixture, JOINING_GID);
+        fail_with_stale_read(fixture, made_up_write(JOINING_GID), JOINING_GID);
+    });
+    assert_in_order(&report, &["a group keeps its writes", "hint: can a repeated InstallShard"]);
 }
 
 // ---- the times of steps ----

@@ -24,6 +24,18 @@ pub struct RecentCalls {
     pub reply: Option<Reply>,
     /// The time of the last reply from the store.
     pub store_replied_at: Option<Duration>,
+    /// The value that `store_replied_at` had at the last request to a group. It shows how old the
+    /// configuration was by which the caller has chosen that group.
+    pub informed_at: Option<Duration>,
+    pub counts: RequestCounts,
+}
+
+/// How many requests a caller has sent since its latest function was called.
+#[derive(Clone, Copy, Default)]
+pub struct RequestCounts {
+    pub since: Duration,
+    pub to_groups: u64,
+    pub to_store: u64,
 }
 
 /// A request that has passed the gate.
@@ -48,6 +60,17 @@ impl RecentCalls {
     /// The server of a group that was called last.
     pub fn last_server(&self) -> Option<ServerName> {
         self.request.map(|request| request.server)
+    }
+
+    /// Notes that a call of `method` is being sent to `server`.
+    pub(super) fn record_request(&mut self, server: ServerName, method: &'static str) {
+        if server == STORE_SERVER {
+            self.counts.to_store += 1;
+            return;
+        }
+        self.counts.to_groups += 1;
+        self.request = Some(SentRequest { server, method, sent_at: run_time() });
+        self.informed_at = self.store_replied_at;
     }
 
     /// Notes that `server` has just sent this encoded reply to a call of `method`.

@@ -93,6 +93,10 @@ pub struct Facts {
     pub last_finished_call: Option<FinishedCall>,
     /// For each shard, the last successful answer for one of its keys.
     pub last_served: BTreeMap<ShardId, Observation>,
+    /// For each shard, the first call of a clerk since the last answer for one of its keys.
+    pub unanswered_since: BTreeMap<ShardId, Duration>,
+    /// The last restart of each server that had a log but no snapshot.
+    pub restarts_from_log: BTreeMap<ServerName, Duration>,
     /// The last restart from a snapshot in each group, by the number in its servers' names.
     pub last_restarts: BTreeMap<u64, Restart>,
     /// What the test is doing. Reports do not present this as the cause, because most bugs show up

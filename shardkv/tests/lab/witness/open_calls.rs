@@ -74,6 +74,7 @@ impl Witness {
         function: Function,
         call: impl FnOnce() -> R,
     ) -> R {
+        proxy.reset_request_counts();
         let id = self.state.lock().open_calls.insert(proxy, function);
         let result = call();
         self.record_return(id);

@@ -34,6 +34,11 @@ const ATTRIBUTION_WINDOW: Duration = Duration::from_millis(100);
 pub const SNAPSHOT_HINT: &str = "does the snapshot have the data, the state and the number of each \
                                  shard, and does `restore` replace them all?";
 
+/// The hint for a former owner that still has the data of a shard.
+pub const DELETION_HINT: &str = "is DeleteShard repeated until `submit` succeeds in the old group, \
+    does `do_op` accept it with the number of the freeze, and does no other field keep a copy, \
+    such as a saved reply?";
+
 /// A time of the run as reports show it, such as `1.25 s`.
 pub fn describe_time(time: Duration) -> String {
     format!("{:.2} s", time.as_secs_f64())
@@ -178,6 +183,9 @@ impl Facts {
             && server.group != to
         {
             text += &format!(", and its servers are those named G{}", server.group);
+        }
+        if self.first_server_of(num, from).is_none() {
+            text += &format!("; G{from} is not in this configuration");
         }
         self.with_publication(finding, num, text)
     }

@@ -17,13 +17,14 @@ use tester::{Finding, run_time};
 
 use super::facts::{Facts, Function};
 use super::story::describe_time;
-use crate::proxy::{Proxy, RecentCalls, Reply, SentRequest};
+use crate::proxy::{Proxy, RecentCalls, Reply, RequestCounts, SentRequest};
 
 /// Older traffic than this says nothing about what a caller is doing now.
 const RECENT: Duration = Duration::from_secs(5);
 
 /// The rule that a stuck controller breaks, unless a more specific one applies.
 const CONTROLLER_RULE: &str = "a controller returns when its groups are up";
+const OVERTAKEN_RULE: &str = "an overtaken controller returns";
 
 /// Describes a call of `function` through `proxy` that has not returned after `waited`.
 pub fn explain_stuck_call(
@@ -74,10 +75,26 @@ impl StuckCall<'_> {
             .finding(rule, observed, hint)
             .not_safety()
             .nodes(last_server)
-            .caused_at(called_at);
+            .caused_at(called_at)
+            .stuck_since(self.stuck_since(waited));
 
         let finding = self.with_background(finding);
         self.with_call(finding, &last_rpc)
+    }
+
+    /// The time after which nothing has happened that could explain why the call hangs.
+    fn stuck_since(&self, waited: Duration) -> Duration {
+        let last_event = match self.function {
+            Function::Clerk { key, .. } => self.unserved_since(ShardId::of_key(key)),
+            _ => {
+                let publications = self.facts.publications.values();
+                publications.map(|config| config.published_at).fold(self.called_at, Duration::max)
+            }
+        };
+
+        // A wait that counts only from a later time was the test's own doing until then.
+        let released_at = run_time().saturating_sub(waited);
+        if released_at > self.called_at { last_event.max(released_at) } else { last_event }
     }
 
     /// Adds what has happened to the clerk's shard, or to the controller's change.
@@ -92,16 +109,23 @@ impl StuckCall<'_> {
         }
     }
 
-    /// Adds the beginning of the call, and what it is doing now.
+    /// Adds the beginning of the call, what it is doing now, and a count in place of its retries.
     fn with_call(&self, finding: Finding, last_rpc: &str) -> Finding {
         let function = self.function;
         let caller = self.proxy.node();
         let last_server = self.traffic.last_server().map(|server| server.to_string());
         let nodes = [&caller].into_iter().chain(&last_server);
+
+        let RequestCounts { since, to_groups, to_store } = self.traffic.counts;
+        let retries = format!(
+            "its requests since {}: {to_groups} to groups, {to_store} to the store",
+            describe_time(since)
+        );
+        let last_step = format!("{function} has still not returned; {last_rpc}; {retries}");
         finding.step(self.called_at, [&caller], format!("{caller} calls {function}")).step(
             run_time(),
             nodes,
-            format!("{function} has still not returned; {last_rpc}"),
+            last_step,
         )
     }
 
@@ -137,7 +161,18 @@ impl StuckCall<'_> {
         };
         let evidence =
             format!("configuration {current_num} is current{departure}; {last_store_reply}");
-        Diagnosis { rule: self.controller_rule(current_num), evidence, hint: None }
+        let rule = self.controller_rule(current_num);
+        let hint = (rule == OVERTAKEN_RULE).then(|| self.hint_for_overtaken_controller());
+        Diagnosis { rule, evidence, hint }
+    }
+
+    fn hint_for_overtaken_controller(&self) -> &'static str {
+        if self.traffic.store_replied_at.is_some_and(is_recent) {
+            "the controller keeps reading the store: does it stop once the current number has \
+             reached that of its change?"
+        } else {
+            "does the controller read the store again when a group is silent or rejects a request?"
+        }
     }
 
     /// Distinguishes a controller whose change is already over from one that fails to finish it.
@@ -155,7 +190,7 @@ impl StuckCall<'_> {
         // The controller is overtaken only if another one has made the configuration current.
         let publisher = self.facts.publisher(current_num);
         if publisher.is_some_and(|call| call.client != self.proxy.client().number()) {
-            "an overtaken controller returns"
+            OVERTAKEN_RULE
         } else if calls_departed_group {
             "a controller returns although a group has left"
         } else {

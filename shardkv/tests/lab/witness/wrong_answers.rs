@@ -32,6 +32,17 @@ const OVERLAPPING_PUT_HINT: &str = "the Put overlapped the move: does one operat
 const VERSION_HINT: &str =
     "the value is there with another version: do versions move with the values?";
 const MOVE_OR_SNAPSHOT_HINT: &str = "did the move bring all keys, and does a snapshot keep them?";
+const THAWED_HINT: &str = "the old owner restarted from a snapshot during the move, and then \
+    accepted a Put: is a frozen shard still frozen after `restore`, and does `do_op` reject \
+    its Puts?";
+const MISSING_KEY_HINT: &str = "the key has not reached the new owner: does a repeated FreezeShard \
+    still return all the data, and is the old copy deleted only after the install?";
+const LOCAL_READ_HINT: &str =
+    "does each Get go through the log, and read the state only when its entry is applied?";
+const REINSTALL_HINT: &str = "can a repeated InstallShard overwrite later writes? Does the group \
+    store the number of an install, and ignore an equal one?";
+const REINSTALL_AFTER_RESTART_HINT: &str = "can a repeated InstallShard overwrite later writes? \
+    The group has restarted since the move: does its snapshot keep the number of each shard?";
 
 /// Names the rule that the answers for `key` break, and tells how they came about.
 pub fn explain_violation(facts: &Facts, key: &str, violation: Violation) -> Finding {
@@ -114,6 +125,20 @@ impl<'a> Contradiction<'a> {
             && self.later.content.version <= self.earlier.content.version
     }
 
+    /// Whether the group that has kept the shard misses its own write.
+    fn is_within_one_group(&self) -> bool {
+        self.facts.answering_group(self.earlier) == self.facts.answering_group(self.later)
+            && self.misses_write_of_owner()
+    }
+
+    /// Whether the group of the earlier answer gave it after a restart from a snapshot in the move.
+    fn has_old_owner_restarted(&self) -> bool {
+        let began_at = self.moves.first().and_then(|first| self.facts.first_proposed_at(first.num));
+        let (Some(server), Some(began_at)) = (self.earlier.server, began_at) else { return false };
+        let restart = self.facts.restart_since(server, began_at);
+        restart.is_some_and(|restart| restart.restarted_at <= self.earlier.returned_at)
+    }
+
     /// Whether a group has answered after it had handed the shard over. A move need not be complete
     /// for that: it is enough that the old owner was asked after the new one had answered.
     fn has_former_owner_answered(&self) -> bool {
@@ -144,13 +169,11 @@ impl<'a> Contradiction<'a> {
 
     /// The narrowest rule that is certainly broken.
     fn rule(&self) -> &'static str {
-        let is_same_group =
-            self.facts.answering_group(self.earlier) == self.facts.answering_group(self.later);
         if self.has_former_owner_answered() {
             "a former owner accepts nothing"
         } else if self.spans_a_move() && self.restart.is_none() {
             "a shard arrives whole"
-        } else if is_same_group && self.misses_write_of_owner() {
+        } else if self.is_within_one_group() {
             "a group keeps its writes"
         } else {
             "every history is linearizable"
@@ -165,13 +188,32 @@ impl<'a> Contradiction<'a> {
         } else if self.has_former_owner_answered() {
             Some(FORMER_OWNER_HINT)
         } else if self.has_lost_overlapping_put() {
-            Some(OVERLAPPING_PUT_HINT)
+            Some(if self.has_old_owner_restarted() { THAWED_HINT } else { OVERLAPPING_PUT_HINT })
         } else if self.has_lost_only_the_version() {
             Some(VERSION_HINT)
         } else if self.restart.is_some() {
             Some(MOVE_OR_SNAPSHOT_HINT)
+        } else if self.spans_a_move() && self.later.content.version == 0 {
+            Some(MISSING_KEY_HINT)
+        } else if self.is_within_one_group() {
+            self.hint_within_one_group()
         } else {
             None
+        }
+    }
+
+    /// A guess at why a group that has kept the shard misses its own write.
+    fn hint_within_one_group(&self) -> Option<&'static str> {
+        if self.earlier.server != self.later.server && !self.later.is_write {
+            return Some(LOCAL_READ_HINT);
+        }
+
+        // One server has gone back to older data, which the last move may have brought again.
+        let arrival = self.facts.moves(ShardId::of_key(self.key)).pop()?;
+        let began_at = self.facts.first_proposed_at(arrival.num)?;
+        match self.facts.restart_since(self.later.server?, began_at) {
+            Some(_) => Some(REINSTALL_AFTER_RESTART_HINT),
+            None => Some(REINSTALL_HINT),
         }
     }
 

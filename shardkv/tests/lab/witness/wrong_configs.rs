@@ -10,7 +10,13 @@ use shardkv::{ConfigNum, ShardConfig};
 use tester::{Finding, run_time};
 
 use super::facts::{Facts, Function};
-use crate::proxy::STORE_SERVER;
+use crate::proxy::{STORE_SERVER, client_node};
+
+const OVERWRITE_HINT: &str = "a configuration was overwritten: does the Put that publishes a \
+    change name the version from the Get on which the change was based, or one read later?";
+const RIVAL_HINT: &str = "two changes wanted this number: does a controller go on, or return Done, \
+    only if the store has its whole configuration, also after ErrMaybe? Can the record of the \
+    winner be overwritten or cleared?";
 
 /// Checks the number that a query has just returned against `num_before`, the highest one that was
 /// known when the query began.
@@ -22,10 +28,11 @@ pub fn find_fallen_number(
     let higher = num_before.filter(|&num_before| num_before > num)?;
 
     let observed = format!("query returned configuration {higher}, and now returns {num}");
-    let finding = facts.finding("configuration numbers never fall", observed, None);
+    let finding = facts.finding("configuration numbers never fall", observed, Some(OVERWRITE_HINT));
     let finding = facts
         .with_change(finding, higher.get())
         .step(run_time(), [STORE_SERVER], format!("query returns configuration {num}"))
+        .race_at(STORE_SERVER)
         .nodes([STORE_SERVER]);
     Some(finding)
 }
@@ -39,10 +46,11 @@ pub fn find_reused_number(facts: &Facts, config: &ShardConfig) -> Option<Finding
         "query returned configuration {num}, and now another one with this number: {}",
         describe_difference(&earlier.config, config)
     );
-    let finding = facts.finding("a number has one configuration", observed, None);
+    let finding = facts.finding("a number has one configuration", observed, Some(RIVAL_HINT));
     let finding = facts
         .with_change(finding, num)
         .step(run_time(), [STORE_SERVER], format!("query returns another configuration {num}"))
+        .race_at(STORE_SERVER)
         .caused_at(earlier.published_at)
         .nodes([STORE_SERVER]);
     Some(finding)
@@ -81,8 +89,19 @@ pub fn find_false_done(
         format!("change_config_to returned Done for configuration {num}, but {evidence}");
     let call = format!("{controller} calls {}", Function::ChangeConfigTo { num });
     let finding = facts.finding("Done means current", observed, None).nodes([controller]);
-    let finding = finding.step(called_at, [controller], call);
+    let mut finding = finding.step(called_at, [controller], call);
+    if rival.is_some() {
+        finding = with_winner(facts, finding, num).race_at(STORE_SERVER).hint(RIVAL_HINT);
+    }
     Some(facts.with_publication(finding, num, publication).nodes([STORE_SERVER]))
+}
+
+/// Adds the beginning of the change that has got the number `num`.
+fn with_winner(facts: &Facts, finding: Finding, num: u64) -> Finding {
+    let Some(proposal) = facts.winning_proposal(num) else { return finding };
+    let winner = client_node(proposal.client);
+    let text = format!("{winner} begins a different change to configuration {num}");
+    finding.step(proposal.proposed_at, [&winner], text)
 }
 
 /// The first way in which `actual` differs from `expected`, such as `it gives shard 1 to G3 instead

@@ -9,7 +9,7 @@ use crate::harness::Fixture;
 pub type Scenario = fn(&Fixture);
 
 /// The report and the story that a failing scenario gets at once. Producing them has a budget, so
-/// the story of a long run is made only from the end of its trace.
+/// the story of a long run is made only from a part of its trace.
 pub fn first_report(name: &str, scenario: Scenario) -> String {
     let failure = judge(name, Mode::Once, scenario).failures.remove(0);
     [failure.report, failure.story].concat().join("\n")

@@ -9,12 +9,15 @@
 //! The `diagnose_` methods choose the rule and a hint for the student. The `with_` methods add the
 //! events that led there to the report.
 
+use std::time::Duration;
+
 use kvapi::Error;
 use shardkv::ShardId;
 use tester::{Finding, ServerName};
 
 use super::{Diagnosis, StuckCall, is_recent};
 use crate::witness::facts::{Facts, Move, Restart};
+use crate::witness::keys::Observation;
 use crate::witness::story::SNAPSHOT_HINT;
 
 impl StuckCall<'_> {
@@ -30,7 +33,7 @@ impl StuckCall<'_> {
             return self.diagnose_owner(shard, server, ownership);
         }
 
-        let hint = if self.traffic.store_replied_at.is_some_and(is_recent) {
+        let hint = if self.informed_at().is_some_and(is_recent) {
             "does the clerk use the servers of the latest configuration?"
         } else {
             "does the clerk call query after ErrWrongGroup, and after silence?"
@@ -41,6 +44,26 @@ impl StuckCall<'_> {
             // Without a configuration, no clerk could find the owner.
             hint: self.facts.current_config().is_some().then_some(hint),
         }
+    }
+
+    /// When the clerk read the configuration on which it acts. While it is calling a group, a query
+    /// after its last request does not count, because it may make one only as its deadline passes.
+    fn informed_at(&self) -> Option<Duration> {
+        match self.traffic.request {
+            Some(request) if is_recent(request.sent_at) => self.traffic.informed_at,
+            _ => self.traffic.store_replied_at,
+        }
+    }
+
+    /// Since when this clerk or others have asked for `shard` in vain, apart from during its moves.
+    pub(super) fn unserved_since(&self, shard: ShardId) -> Duration {
+        let facts = self.facts;
+        let first_call = facts.unanswered_since.get(&shard);
+        let asked_at = first_call.map_or(self.called_at, |&time| time.min(self.called_at));
+
+        let Some(Move { num, .. }) = facts.moves(shard).pop() else { return asked_at };
+        let moved_at = facts.published_at(num).or(facts.first_proposed_at(num));
+        asked_at.max(moved_at.unwrap_or_default())
     }
 
     /// Diagnoses a clerk that calls `server`, which belongs to the right group. The evidence begins
@@ -75,9 +98,14 @@ impl StuckCall<'_> {
     pub(super) fn with_shard_history(&self, finding: Finding, shard: ShardId) -> Finding {
         let facts = self.facts;
         let owner = facts.current_config().map(|config| config.gid_of(shard).get());
-        if self.last_gid() != owner {
-            self.with_missed_move(finding, shard)
-        } else if let Some(answer) = facts.served_since_last_move(shard) {
+        let Some(server) = self.traffic.last_server().filter(|_| self.last_gid() == owner) else {
+            return self.with_missed_move(finding, shard);
+        };
+
+        // One attempt stands for all. It shows the server's role, and whether it has used its log.
+        let finding = finding.last_call(self.proxy.node(), server);
+        let finding = OwnerHistory::collect(facts, shard, server).add_steps(facts, finding, server);
+        if let Some(answer) = facts.served_since_last_move(shard) {
             let source = facts.describe_source(answer);
             let text = format!("{source} returns ok for shard {shard} for the last time");
             finding.step(answer.returned_at, answer.server, text)
@@ -96,11 +124,11 @@ impl StuckCall<'_> {
             finding = self.facts.with_move(finding, missed);
         }
 
-        if let Some(replied_at) = self.traffic.store_replied_at
+        if let Some(replied_at) = self.informed_at()
             && !is_recent(replied_at)
         {
             let clerk = self.proxy.node();
-            let text = format!("{clerk} gets its last reply from the store");
+            let text = format!("{clerk} gets the reply from the store on which it still acts");
             finding = finding.step(replied_at, [&clerk], text);
         }
         finding
@@ -117,6 +145,11 @@ struct OwnerHistory {
     has_served: bool,
     /// The owner's last restart from a snapshot, unless that was before the last move began.
     restart: Option<Restart>,
+    /// When the server that the clerk calls restarted without a snapshot, unless the shard has
+    /// begun to move or has been served since.
+    restarted_from_log_at: Option<Duration>,
+    /// If the owner has not served this shard, one that it got in the same change and has served.
+    served_sibling: Option<(ShardId, Observation)>,
 }
 
 impl OwnerHistory {
@@ -124,12 +157,34 @@ impl OwnerHistory {
     fn collect(facts: &Facts, shard: ShardId, server: ServerName) -> OwnerHistory {
         let last_move = facts.moves(shard).pop();
         let move_began_at = last_move.and_then(|last_move| facts.first_proposed_at(last_move.num));
+        let served_at = facts.served_since_last_move(shard).map(|answer| answer.returned_at);
+        let restarted_at = facts.restarts_from_log.get(&server).copied();
+        let unserved_move = last_move.filter(|_| served_at.is_none());
         OwnerHistory {
             has_moved: last_move.is_some(),
             unfinished_move: last_move.filter(|last_move| !facts.is_published(last_move.num)),
-            has_served: facts.served_since_last_move(shard).is_some(),
+            has_served: served_at.is_some(),
             restart: facts.restart_since(server, move_began_at.unwrap_or_default()),
+            restarted_from_log_at: restarted_at
+                .filter(|_| restarted_at >= served_at.or(move_began_at)),
+            served_sibling: unserved_move
+                .and_then(|last_move| find_served_sibling(facts, last_move)),
         }
+    }
+
+    /// Adds the events on which a hint relies, and which a shortened trace may lack.
+    fn add_steps(&self, facts: &Facts, mut finding: Finding, server: ServerName) -> Finding {
+        if let Some(time) = self.restarted_from_log_at {
+            let text =
+                format!("{server} starts with a new state machine, and has to replay its log");
+            finding = finding.step(time, [server], text);
+        }
+        if let Some((sibling, answer)) = self.served_sibling {
+            let source = facts.describe_source(answer);
+            let text = format!("{source} serves shard {sibling}, which it got in the same change");
+            finding = finding.step(answer.returned_at, answer.server, text);
+        }
+        finding
     }
 
     /// The most specific guess at why the owner answers `WrongGroup`.
@@ -140,15 +195,28 @@ impl OwnerHistory {
             SNAPSHOT_HINT
         } else if self.unfinished_move.is_some() {
             "the move has begun but never ended: why did its controller, or the next one, stop?"
+        } else if self.restarted_from_log_at.is_some() {
+            "a restarted server replays its log only once a new entry is committed: does a handler \
+             answer ErrWrongGroup without `submit`? If not, was the shard installed and kept?"
         } else if self.has_served {
             "the group has served this shard, and no move of it has begun since: can a request for \
              another shard, or a late one, make the group reject it? Does the controller freeze a \
              shard that keeps its owner?"
+        } else if self.served_sibling.is_some() {
+            "another shard of this change has arrived: does the controller move every shard before \
+             it publishes, and does the group keep a separate number for each?"
         } else if self.has_moved {
-            "was the shard never installed, or was it frozen, deleted or forgotten in a restart \
-             afterwards?"
+            "was the shard never installed before its configuration was published, or was it \
+             frozen, deleted or forgotten in a restart afterwards?"
         } else {
             "the shard has never moved: does group 1 begin with all shards?"
         }
     }
+}
+
+/// Another shard that has made the same move, with an answer of the new owner for it.
+fn find_served_sibling(facts: &Facts, shard_move: Move) -> Option<(ShardId, Observation)> {
+    ShardId::all()
+        .filter(|&shard| facts.moves(shard).pop() == Some(Move { shard, ..shard_move }))
+        .find_map(|shard| Some((shard, facts.served_since_last_move(shard)?)))
 }

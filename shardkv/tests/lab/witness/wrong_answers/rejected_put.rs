@@ -1,7 +1,7 @@
 //! The report for a Put that has returned `ErrVersion`, but has taken effect.
 //!
-//! This usually means that one attempt was executed, its reply was lost, and the clerk passed on
-//! the rejection of its own retry.
+//! This usually means that one attempt was executed, its reply was lost or was `WrongLeader`, and
+//! the clerk passed on the rejection of its own retry.
 
 use shardkv::ShardId;
 use tester::Finding;
@@ -31,22 +31,23 @@ pub fn explain_rejected_put(
     // If the shard moved during the Put, one group has probably executed it, and the next one has
     // rejected its retry.
     let moves = facts.moves_during(ShardId::of_key(key), put.called_at, put.returned_at);
+    let clerk = client_node(put.client);
     let finding = match moves.split_first() {
-        None => facts.finding(RULE, observed, None),
+        // Naming a server here would hide the attempts that the clerk has sent to the others.
+        None => facts.finding(RULE, observed, Some(RETRY_HINT)).nodes([&clerk]),
         Some((&first_move, later_moves)) => {
             let observed = format!("{observed}; {}", facts.describe_route(&moves));
-            let finding = facts.finding(RULE, observed, Some(RETRY_HINT));
+            let finding = facts.finding(RULE, observed, Some(RETRY_HINT)).nodes(read.server);
             facts.with_route(facts.with_move_and_rpcs(finding, first_move), later_moves)
         }
     };
 
     // The story ends with the Put, its rejection, and the answer that shows its value.
-    let clerk = client_node(put.client);
     let mut rejection = "the Put returns ErrVersion".to_owned();
     if let Some(server) = put.server {
         rejection += &format!(" after a reply from G{}", facts.gid_of(server));
     }
     let finding = finding.step(put.called_at, [&clerk], format!("{clerk} calls {call}"));
     let finding = finding.step(put.returned_at, [&clerk], rejection);
-    facts.with_answer(finding, key, read).nodes(read.server)
+    facts.with_answer(finding, key, read)
 }
