@@ -10,6 +10,8 @@ const ADVICE: &str = " To settle this, ";
 /// The beginnings of the notes that only explain a grade.
 pub const BEST_VERSION: &str = "The best of these versions counts";
 pub const CHANGED_BY_TERM: &str = "The term file has changed this result.";
+pub const OPTIONAL_FILES: &str =
+    "The handout supplies these files, which you did not have to change";
 
 /// A note with advice for the staff, which continues the sentence "To settle this, …".
 pub fn with_advice(note: &str, advice: &str) -> String {
@@ -23,7 +25,7 @@ pub fn for_student(note: &str) -> &str {
 
 /// Whether a note may call for an action of the staff.
 pub fn needs_review(note: &str) -> bool {
-    ![BEST_VERSION, CHANGED_BY_TERM].iter().any(|start| note.starts_with(start))
+    ![BEST_VERSION, CHANGED_BY_TERM, OPTIONAL_FILES].iter().any(|start| note.starts_with(start))
 }
 
 /// `1 day` or `2 days`.

@@ -3,6 +3,7 @@
 //! A student has all labs in one tree. Work on another lab must not cost late days, and a
 //! half-written later lab must not break the build of this one.
 
+use handout::Plan;
 use lab::parts::{self, PARTS, Part};
 
 use super::grade_file::Item;
@@ -44,6 +45,34 @@ impl Scope {
         folders.extend(folders_below(&folders));
         Scope { parts, own, graded: files_in(&folders, editable) }
     }
+}
+
+/// A file of the handout that the student's version replaces.
+#[derive(Debug)]
+pub struct ExpectedFile {
+    pub path: String,
+    /// Whether students have to write code in it. Otherwise it is optional, like `kvsrv/src/lib.rs`,
+    /// a Raft that was handed out solved, or a stub of a later part.
+    pub has_task: bool,
+}
+
+/// The editable sources of a handout, for an assignment that grades `parts`.
+pub fn expected_files(handout: &Plan, parts: &[&Part]) -> Vec<ExpectedFile> {
+    let last = PARTS.iter().rposition(|part| parts.contains(&part)).unwrap_or(0);
+    let mut expected = Vec::new();
+    for (path, file) in &handout.files {
+        if handout.is_editable(path) && path.extension().is_some_and(|end| end == "rs") {
+            let has_task = PARTS[..=last].iter().any(|part| has_task_of(part, file.text()));
+            expected.push(ExpectedFile { path: path.display().to_string(), has_task });
+        }
+    }
+    expected
+}
+
+/// A stub names its part, as in `todo!("3B: …")` or `// 3B: …`.
+fn has_task_of(part: &Part, source: &str) -> bool {
+    let label = part.name.to_uppercase();
+    source.contains(&format!("\"{label}: ")) || source.contains(&format!("// {label}: "))
 }
 
 /// Whether an item may select tests of `part`. `3c` and `figure8_3c` name their part, whereas

@@ -123,7 +123,8 @@ impl Grader {
         report.notes.clone_from(&entry.notes);
 
         let tags = &self.grade_file.tags();
-        let assignment = Assignment { handout: &tree.plan, own: &tree.own, tags };
+        let assignment =
+            Assignment { handout: &tree.plan, own: &tree.own, expected: &tree.expected, tags };
         // If the term file gives a time under `arrived`, commit dates do not matter, so the
         // repository is graded like an archive.
         let has_time_from_staff = due.as_ref().is_some_and(|due| due.arrived.is_some());

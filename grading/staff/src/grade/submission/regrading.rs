@@ -10,6 +10,7 @@ use anyhow::{Result, bail};
 use super::Task;
 use crate::grade::Grader;
 use crate::grade::lateness::{state_text, versions};
+use crate::grade::output::notes;
 use crate::grade::output::report::{Report, Status};
 use crate::grade::output::results::Counted;
 
@@ -122,7 +123,8 @@ fn work_and_lateness(report: &Report) -> Vec<(&String, &String)> {
     }
 }
 
-/// The notes that do not depend on the term file.
+/// The notes for the staff that do not depend on the term file.
 fn notes_on_files(report: &Report) -> Vec<&String> {
-    report.notes.iter().filter(|note| !report.deadline_notes.contains(note)).collect()
+    let for_staff = report.notes.iter().filter(|note| notes::needs_review(note));
+    for_staff.filter(|note| !report.deadline_notes.contains(note)).collect()
 }

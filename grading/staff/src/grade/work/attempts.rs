@@ -2,12 +2,14 @@
 //! attempts, or single source files.
 //!
 //! A whole project is preferred to single sources, and a later attempt to an earlier one. The
-//! student's report names each upload that is passed over.
+//! student's report names each attempt that is passed over, and [`accounting`] every other file.
 
 use anyhow::{Result, anyhow, bail};
+use handout::Plan;
 
 use super::choice::{self, Assignment, Chosen};
-use super::intake;
+use super::intake::{self, Inventory};
+use super::{accounting, loose};
 use crate::grade::lateness::due::Due;
 use crate::grade::students::inbox::Upload;
 
@@ -34,8 +36,7 @@ pub fn read<'a>(
 ) -> Result<Attempt<'a>> {
     let UploadsByKind { mut projects, sources, unreadable } = classify(uploads, assignment, due);
 
-    let mut attempt = if let Some(mut newest) = projects.pop() {
-        newest.note_ignored_sources(&sources);
+    let mut attempt = if let Some(newest) = projects.pop() {
         newest
     } else if let Some(newest) = sources.last() {
         Attempt { chosen: combine_sources(&sources, assignment)?, upload: newest }
@@ -49,6 +50,12 @@ pub fn read<'a>(
         attempt.chosen.notes.push(format!("An older copy is graded: the repository {problem}."));
     }
     attempt.note_guesses();
+
+    let others = UploadsByKind { projects, sources, unreadable };
+    let mut sent = others.into_inventory(attempt.upload, assignment.handout);
+    let chosen = &mut attempt.chosen;
+    sent.append("", std::mem::take(&mut chosen.sent));
+    chosen.notes.extend(accounting::notes(sent, &chosen.versions, assignment));
     Ok(attempt)
 }
 
@@ -59,6 +66,40 @@ struct UploadsByKind<'a> {
     /// Rust files that were uploaded one by one.
     sources: Vec<&'a Upload>,
     unreadable: Vec<Unreadable<'a>>,
+}
+
+impl UploadsByKind<'_> {
+    /// The files of these uploads, except for older attempts, and for the uploads that
+    /// [`Attempt::note_unreadable`] reports as a whole.
+    fn into_inventory(self, graded: &Upload, handout: &Plan) -> Inventory {
+        let UploadsByKind { projects, sources, unreadable } = self;
+        let mut sent = Inventory::default();
+        for project in projects.into_iter().filter(|project| !precedes(project.upload, graded)) {
+            sent.append(&format!("{}/", project.upload.name()), project.chosen.sent);
+        }
+        for source in sources.iter().filter(|source| !is_replaced(source, &sources, handout)) {
+            sent.add_upload(&source.name(), &source.path, handout);
+        }
+        for file in unreadable.iter().filter(|file| !may_have_code(file.upload)) {
+            sent.add_upload(&file.upload.name(), &file.upload.path, handout);
+        }
+        sent
+    }
+}
+
+/// Whether the platform's numbers show that `one` is the earlier upload, as for
+/// `ada@x.org_1_labs.zip` and `ada@x.org_2_labs.zip`. Those of two teammates show nothing.
+fn precedes(one: &Upload, other: &Upload) -> bool {
+    one.label.student == other.label.student
+        && one.label.attempt.is_some()
+        && one.label.attempt < other.label.attempt
+}
+
+/// Whether a single file was sent again. We cannot tell if the assignment has two of its name.
+fn is_replaced(source: &Upload, sources: &[&Upload], handout: &Plan) -> bool {
+    let name = &source.label.file;
+    sources.iter().any(|other| other.label.file == *name && precedes(source, other))
+        && loose::namesakes(name, handout).len() <= 1
 }
 
 fn classify<'a>(
@@ -128,23 +169,6 @@ impl Attempt<'_> {
         self.chosen.versions.last().map(|version| version.submission.digest())
     }
 
-    /// Whether the platform's numbers show that this attempt is the earlier one, as for
-    /// `ada@x.org_1_labs.zip` and `ada@x.org_2_labs.zip`. Those of two teammates show nothing.
-    fn precedes(&self, other: &Attempt) -> bool {
-        let label = &self.upload.label;
-        label.student == other.upload.label.student
-            && label.attempt.is_some()
-            && label.attempt < other.upload.label.attempt
-    }
-
-    fn note_ignored_sources(&mut self, sources: &[&Upload]) {
-        let project = self.upload.name();
-        for source in sources {
-            let note = format!("{} is not graded: {project} has the project.", source.name());
-            self.chosen.notes.push(note);
-        }
-    }
-
     /// Adds a note for each of `others` that has different code.
     ///
     /// # Errors
@@ -154,7 +178,7 @@ impl Attempt<'_> {
             if other.digest() == self.digest() {
                 continue;
             }
-            if !other.precedes(self) {
+            if !precedes(other.upload, self.upload) {
                 bail!(
                     "exists several times, with different code: {}, {}. Send or grade only one",
                     other.upload.path.display(),

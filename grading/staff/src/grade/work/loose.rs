@@ -5,9 +5,9 @@
 //! that the student has added, so it goes below the file that declares it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use handout::Plan;
+use handout::{File, Plan};
 
 /// The path in the handout for a file of a submission.
 pub struct Place {
@@ -39,14 +39,17 @@ pub fn places(sources: &BTreeMap<String, String>, handout: &Plan) -> Vec<Place> 
     places
 }
 
-/// Finds the editable file with the same name. Of `kvsrv/src/server.rs` and `kvraft/src/server.rs`,
+/// The editable files that have the same name as `sent`, apart from an added `.txt`.
+pub fn namesakes<'a>(sent: &str, handout: &'a Plan) -> Vec<(&'a PathBuf, &'a File)> {
+    let name = Path::new(sent.trim_end_matches(".txt")).file_name();
+    let files = handout.files.iter();
+    files.filter(|(path, _)| path.file_name() == name && handout.is_editable(path)).collect()
+}
+
+/// Finds the editable file with the same name. Of `kvapi/src/clerk.rs` and `kvsrv/src/clerk.rs`,
 /// the one whose text is more similar is chosen.
 fn place_by_name(from: &str, text: &str, handout: &Plan) -> Option<Place> {
-    let mut candidates = Vec::from_iter(&handout.files);
-    candidates.retain(|(path, _)| {
-        path.file_name() == Path::new(from).file_name() && handout.is_editable(path)
-    });
-
+    let candidates = namesakes(from, handout);
     let (to, _) =
         candidates.iter().max_by_key(|(_, file)| kept_lines_permille(file.text(), text))?;
     Some(Place {

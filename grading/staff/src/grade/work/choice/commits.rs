@@ -8,6 +8,7 @@ use anyhow::Result;
 
 use super::{Branch, Candidate, Chooser, Chosen};
 use crate::grade::work::history::{History, Step};
+use crate::grade::work::intake::Inventory;
 
 /// The maximum number of versions of a repository that compete. Each may cost a build and a run of
 /// all tests.
@@ -43,7 +44,7 @@ impl Chooser<'_> {
         branch: &Branch,
         branches: &[Branch],
     ) -> Result<Chosen> {
-        let Branch { name, history } = branch;
+        let Branch { name, history, .. } = branch;
         let source = Source { label: format!("branch {name}"), history, branches };
 
         let mut steps = self.competing_steps(history);
@@ -52,13 +53,14 @@ impl Chooser<'_> {
         versions.sort_by_key(|version| version.time.as_ref().map(|time| time.seconds));
 
         self.note_doubts(history, &versions[0]);
-        Ok(Chosen { versions, commit_times: history.commit_times(), notes: Vec::new() })
+        let commit_times = history.commit_times();
+        Ok(Chosen { versions, commit_times, notes: Vec::new(), sent: Inventory::default() })
     }
 
     /// Returns the tagged commit as the only version. If the same files were already there at the
     /// end of an earlier day, that earlier commit is used, because it is less late.
     pub(super) fn tagged_version(&mut self, tag: &Branch, branches: &[Branch]) -> Result<Chosen> {
-        let Branch { name, history } = tag;
+        let Branch { name, history, .. } = tag;
         let source = Source { label: format!("tag {name}"), history, branches };
         let tip = history.tip_step().or(history.steps.last()).expect("a tag with work has a step");
         let tagged = self.read_version(tip, &source)?;

@@ -72,7 +72,7 @@ impl Chooser<'_> {
         let newest_graded = times.map(|time| time.seconds).max().unwrap_or(0);
 
         let mut noted_commits = Vec::new();
-        for (index, Branch { name, history }) in branches.iter().enumerate() {
+        for (index, Branch { name, history, .. }) in branches.iter().enumerate() {
             let Some(tip) = history.tip_step() else { continue };
             // An equal time counts as newer only on the default branch. On other branches, such a
             // commit is probably the old copy that a rebase has left behind.

@@ -38,10 +38,11 @@ use anyhow::{Result, bail};
 use handout::Plan;
 
 use super::history::History;
-use super::intake::{self, Submission};
+use super::intake::{self, Inventory, Submission};
 use super::repository::Repository;
 use crate::grade::lateness::calendar::Moment;
 use crate::grade::lateness::due::Due;
+use crate::grade::scoring::scope::ExpectedFile;
 use crate::grade::students::names::fold;
 
 /// The position of the default branch in the list that [`Chooser::read_branches`] returns.
@@ -71,13 +72,16 @@ pub struct Chosen {
     pub commit_times: Vec<u64>,
     /// Notes for the report, which tell the student what the grader has guessed or ignored.
     pub notes: Vec<String>,
+    /// The files that the upload has. For a repository, these are its newest files.
+    pub sent: Inventory,
 }
 
 impl Chosen {
     /// A single version that competes with no other, such as an archive.
-    pub fn one(submission: Submission, state: String, time: Option<Moment>) -> Chosen {
+    pub fn one(mut submission: Submission, state: String, time: Option<Moment>) -> Chosen {
+        let sent = std::mem::take(&mut submission.sent);
         let versions = vec![Candidate { submission, state, time, is_work: true }];
-        Chosen { versions, commit_times: Vec::new(), notes: Vec::new() }
+        Chosen { versions, commit_times: Vec::new(), notes: Vec::new(), sent }
     }
 }
 
@@ -88,6 +92,8 @@ pub struct Assignment<'a> {
     pub handout: &'a Plan,
     /// The graded files that belong to this assignment. Only changes to these count as work on it.
     pub own: &'a [String],
+    /// The graded files that the handout has.
+    pub expected: &'a [ExpectedFile],
     /// The tag names with which a student can select the commit to grade. Notes recommend the first
     /// name.
     pub tags: &'a [String],
@@ -96,6 +102,8 @@ pub struct Assignment<'a> {
 /// A branch or tag.
 struct Branch {
     name: String,
+    /// How git finds its newest commit.
+    reference: String,
     history: History,
 }
 
@@ -157,7 +165,8 @@ impl Chooser<'_> {
         let branches = self.read_branches(default.as_deref())?;
 
         let first_with_work = branches.iter().position(|branch| branch.history.has_work());
-        let has_changes = self.has_uncommitted_changes();
+        let work_tree = self.read_work_tree();
+        let has_changes = work_tree.as_ref().is_some_and(|files| self.differs_from_head(files));
 
         let chosen = if let Some(tag) = &tagged {
             self.tagged_version(tag, &branches)?
@@ -179,7 +188,13 @@ impl Chooser<'_> {
         if has_changes {
             self.note_uncommitted_changes(&chosen);
         }
-        Ok(chosen)
+
+        let graded = tagged.as_ref().or(branches.get(first_with_work.unwrap_or(DEFAULT_BRANCH)));
+        let mut sent = self.inventory_of_work_tree(work_tree);
+        if let Some(branch) = graded {
+            sent.append("", self.inventory_of_branch(branch, &chosen)?);
+        }
+        Ok(Chosen { sent, ..chosen })
     }
 
     /// Finds the tag that selects a commit for this assignment, and returns the history up to that
@@ -193,7 +208,7 @@ impl Chooser<'_> {
                 };
                 let history = self.read_history(&id)?;
                 if history.has_work() {
-                    return Ok(Some(Branch { name: tag.clone(), history }));
+                    return Ok(Some(Branch { name: tag.clone(), reference: id, history }));
                 }
                 self.notes.push(format!("The tag {tag} has no work on this assignment: ignored."));
             }
@@ -214,7 +229,7 @@ impl Chooser<'_> {
         branch: Option<&Branch>,
     ) -> Result<Chosen> {
         let tip = default.and_then(|reference| self.repository.resolve(reference));
-        let (Some(id), Some(Branch { name, history })) = (tip, branch) else {
+        let (Some(id), Some(Branch { name, history, .. })) = (tip, branch) else {
             bail!("has no commit of the graded files. Commit them, and send it again");
         };
 

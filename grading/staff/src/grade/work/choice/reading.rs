@@ -10,9 +10,9 @@ use std::path::Path;
 use anyhow::Result;
 use handout::Plan;
 
-use super::{Assignment, Branch, Chooser};
+use super::{Assignment, Branch, Chooser, Chosen};
 use crate::grade::work::history::{Files, History};
-use crate::grade::work::intake::{self, Submission};
+use crate::grade::work::intake::{self, Inventory, Submission};
 use crate::grade::work::repository::Repository;
 
 impl Chooser<'_> {
@@ -22,7 +22,8 @@ impl Chooser<'_> {
         let mut branches = Vec::new();
         for reference in default.into_iter().chain(others.iter().map(String::as_str)) {
             let name = short_name(reference).to_owned();
-            branches.push(Branch { name, history: self.read_history(reference)? });
+            let history = self.read_history(reference)?;
+            branches.push(Branch { name, reference: reference.to_owned(), history });
         }
         Ok(branches)
     }
@@ -61,13 +62,55 @@ impl Chooser<'_> {
         self.assignment.handout.files.get(Path::new(path)).map(handout::File::text)
     }
 
-    /// Whether the graded files in the student's folder differ from the checked-out commit.
-    pub(super) fn has_uncommitted_changes(&self) -> bool {
+    /// The files in the student's folder, unless the repository is bare or they cannot be graded.
+    pub(super) fn read_work_tree(&self) -> Option<Submission> {
         if !self.repository.has_work_tree {
-            return false;
+            return None;
         }
-        let Ok(folder) = intake::read(self.folder, self.assignment.handout) else { return false };
-        !self.read_commit("HEAD").is_ok_and(|head| head.files == folder.files)
+        intake::read(self.folder, self.assignment.handout).ok()
+    }
+
+    /// Whether the graded files in the student's folder differ from the checked-out commit.
+    pub(super) fn differs_from_head(&self, work_tree: &Submission) -> bool {
+        !self.read_commit("HEAD").is_ok_and(|head| head.files == work_tree.files)
+    }
+
+    /// The files in the student's folder, except those that the note on uncommitted changes covers.
+    pub(super) fn inventory_of_work_tree(&self, work_tree: Option<Submission>) -> Inventory {
+        match work_tree {
+            Some(mut work_tree) => {
+                let mut sent = std::mem::take(&mut work_tree.sent);
+                sent.remove_copies_of(&work_tree);
+                sent
+            }
+            None if self.repository.has_work_tree => {
+                Inventory::of_container(self.folder, self.assignment.handout)
+            }
+            None => Inventory::default(),
+        }
+    }
+
+    /// The files of a branch's newest commit, except those that the note on newer work covers. A
+    /// commit that only puts a file into the wrong folder is no step, so no version has that file.
+    pub(super) fn inventory_of_branch(
+        &self,
+        branch: &Branch,
+        chosen: &Chosen,
+    ) -> Result<Inventory> {
+        let archive = self.repository.archive(&branch.reference)?;
+        let mut sent = Inventory::of_container(&archive, self.assignment.handout);
+
+        // Usually this leaves nothing, which saves reading another commit.
+        for version in &chosen.versions {
+            sent.remove_copies_of(&version.submission);
+        }
+        if !sent.is_empty()
+            && let Some(step) = branch.history.tip_step()
+            && let Ok(newest) = self.read_commit(&step.id)
+        {
+            sent.remove_copies_of(&newest);
+        }
+        Ok(sent)
     }
 
     pub(super) fn read_commit(&self, commit: &str) -> Result<Submission> {

@@ -99,8 +99,17 @@ pub fn add_entry(entries: &mut Entries, name: String, content: Content, size: u6
     Ok(())
 }
 
+/// The entries of a folder or an archive.
+pub fn open(path: &Path) -> Result<Entries> {
+    if path.is_dir() {
+        list_folder(path)
+    } else {
+        unpack(fs::read(path).context("cannot be opened. Send it again")?)
+    }
+}
+
 /// The entries of a folder and its subfolders. Their contents stay on disk.
-pub fn list_folder(root: &Path) -> Result<Entries> {
+fn list_folder(root: &Path) -> Result<Entries> {
     let mut entries = BTreeMap::new();
     let mut pending = vec![root.to_path_buf()];
     while let Some(folder) = pending.pop() {

@@ -14,6 +14,8 @@
 //! An error continues the sentence "The submission …", and says what its author can do.
 
 mod entries;
+mod inventory;
+mod relevance;
 mod root;
 mod selection;
 #[cfg(test)]
@@ -31,11 +33,11 @@ use sha2::{Digest as _, Sha256};
 
 use super::loose::{self, Place};
 pub use entries::is_archive;
-use entries::{
-    Content, Entries, Entry, MAX_UNPACKED_BYTES, add_entry, clean_path, list_folder, unpack,
-};
+use entries::{Content, Entries, Entry, MAX_UNPACKED_BYTES, add_entry, clean_path, open, unpack};
+pub use inventory::Inventory;
 use root::has_project;
 use selection::select_graded_files;
+pub use selection::short_list;
 use text::decode;
 
 /// The maximum size of one of the student's files.
@@ -55,6 +57,8 @@ pub struct Submission {
     /// Notes for the report, wherever the grader had to guess which folder or path a file belongs
     /// to.
     pub guesses: Vec<String>,
+    /// All files of the folder or archive from which `files` were selected.
+    pub sent: Inventory,
 }
 
 impl Submission {
@@ -88,19 +92,25 @@ pub fn digest<'a>(files: impl IntoIterator<Item = (&'a str, &'a str)>) -> String
 /// When it cannot be read, is too large, or has none of the student's files. The text says what its
 /// author can do.
 pub fn read(path: &Path, handout: &Plan) -> Result<Submission> {
-    let mut entries = if path.is_dir() {
-        list_folder(path)?
-    } else {
-        unpack(fs::read(path).context("cannot be opened. Send it again")?)?
-    };
+    let mut entries = open(path)?;
+    let mut sent = Inventory::default();
+    // The archives that lead to `entries`, such as `homework.zip/labs.zip/`.
+    let mut prefix = String::new();
 
     let mut guesses = Vec::new();
     for _ in 0..MAX_NESTED_ARCHIVES {
-        let Some(archive) = inner_archive(&entries, handout, &mut guesses)? else { break };
-        let bytes = entries[archive].read(MAX_UNPACKED_BYTES);
-        entries = unpack(bytes.with_context(|| format!("has an archive, {archive}, but"))?)?;
+        let Some(name) = inner_archive(&entries, handout, &mut guesses)? else { break };
+        let name = name.to_owned();
+        let archive = entries.remove(&name).expect("the archive is one of the entries");
+        sent.add_entries(&prefix, &entries, handout);
+
+        let bytes = archive.read(MAX_UNPACKED_BYTES);
+        entries = unpack(bytes.with_context(|| format!("has an archive, {name}, but"))?)?;
+        prefix += &format!("{name}/");
     }
-    into_submission(entries, guesses, handout)
+
+    sent.add_entries(&prefix, &entries, handout);
+    Ok(Submission { sent, ..into_submission(entries, guesses, handout)? })
 }
 
 /// The archive that has the code, or `None` if the code is among `entries` themselves. Beside
@@ -159,12 +169,26 @@ pub fn read_sources<'a>(
     for (name, path) in files {
         let Some(name) = clean_path(name) else { continue };
         if entries.contains_key(&name) {
-            guesses.push(format!("{name} was sent several times. The newest one is graded."));
+            guesses.push(describe_repeated_name(&name, handout));
         }
         let size = fs::metadata(path).context("cannot be opened. Send it again")?.len();
         add_entry(&mut entries, name, Content::OnDisk(path.to_path_buf()), size)?;
     }
     into_submission(entries, guesses, handout)
+}
+
+/// Two files named `clerk.rs` may be two attempts, or the two files of that name in lab 2.
+fn describe_repeated_name(name: &str, handout: &Plan) -> String {
+    let namesakes = loose::namesakes(name, handout);
+    if namesakes.len() <= 1 {
+        return format!("{name} was sent several times. The newest one is graded.");
+    }
+    let paths: Vec<String> = namesakes.iter().map(|(path, _)| path.display().to_string()).collect();
+    format!(
+        "Only the newest file named {name} is graded. To send {} together, pack the whole folder \
+         as one archive.",
+        paths.join(" and ")
+    )
 }
 
 /// Whether a name is that of a Rust source.

@@ -60,7 +60,7 @@ pub(super) fn select_graded_files(entries: &Entries, handout: &Plan) -> Result<S
     check_has_code(&submission, entries)?;
 
     if !changed_given_files.is_empty() {
-        let names = short_list(&changed_given_files);
+        let names = short_list(&changed_given_files, MAX_LISTED_FILES);
         let line = format!("{names}: changes are ignored; the current handout's version is used");
         submission.ignored.push(line);
     }
@@ -131,12 +131,14 @@ fn read_graded_file(name: &str, entry: &Entry, total_bytes: &mut u64) -> Result<
 
 /// Whether a file equals `original`, apart from its line endings.
 fn has_same_lines(entry: &Entry, original: &[u8]) -> bool {
-    entry.read(MAX_COMPARED_BYTES).is_ok_and(|bytes| with_lf(&bytes) == with_lf(original))
+    entry
+        .read(MAX_COMPARED_BYTES)
+        .is_ok_and(|bytes| bytes == original || with_lf(&bytes) == with_lf(original))
 }
 
 /// Joins the first names, and counts the others.
-fn short_list(names: &[String]) -> String {
-    let (listed, rest) = names.split_at(names.len().min(MAX_LISTED_FILES));
+pub fn short_list(names: &[String], max_listed: usize) -> String {
+    let (listed, rest) = names.split_at(names.len().min(max_listed));
     match rest.len() {
         0 => listed.join(", "),
         more => format!("{} and {more} more", listed.join(", ")),
