@@ -14,9 +14,9 @@
 //! An autograder gets a JSON file with the same facts about one submission, and its due dates.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use serde_json::Value;
 use yaml_rust2::{Yaml, YamlLoader};
 
@@ -45,6 +45,38 @@ pub struct Author {
     email: String,
     student_id: String,
     name: String,
+}
+
+/// Replaces the top folder of an export by its contents, as `assignment_12_export/*` would.
+pub fn expand_exports(paths: &[PathBuf]) -> Result<Vec<PathBuf>> {
+    let mut expanded = Vec::new();
+    for path in paths {
+        if is_top_of_export(path) {
+            expanded.extend(visible_entries(path).with_context(|| path.display().to_string())?);
+        } else {
+            expanded.push(path.clone());
+        }
+    }
+    Ok(expanded)
+}
+
+/// The name must fit too. Otherwise a student could add [`EXPORT`] to her own folder, and so choose
+/// her time or submit for somebody else.
+fn is_top_of_export(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.starts_with("assignment_") && name.contains("_export") && path.join(EXPORT).is_file()
+}
+
+fn visible_entries(folder: &Path) -> Result<Vec<PathBuf>> {
+    let mut paths = Vec::new();
+    for entry in std::fs::read_dir(folder)? {
+        let entry = entry?;
+        if !entry.file_name().to_string_lossy().starts_with('.') {
+            paths.push(entry.path());
+        }
+    }
+    paths.sort();
+    Ok(paths)
 }
 
 /// Reads [`EXPORT`], and returns the metadata by the name of each folder.

@@ -113,7 +113,7 @@ impl Entry {
 pub fn list(paths: &[PathBuf], results: &Path, roster: Option<&Roster>) -> Result<Vec<Upload>> {
     let mut uploads = Vec::new();
     let mut exports = Exports::default();
-    for path in paths.iter().filter(|path| !path.ends_with(EXPORT)) {
+    for path in gradescope::expand_exports(paths)?.iter().filter(|path| !path.ends_with(EXPORT)) {
         let location = Location::of(path)?;
         let mut upload =
             Upload { path: path.clone(), label: location.label(), ..Upload::default() };
