@@ -51,8 +51,8 @@ impl Scope {
 #[derive(Debug)]
 pub struct ExpectedFile {
     pub path: String,
-    /// Whether students have to write code in it. Otherwise it is optional, like `kvsrv/src/lib.rs`,
-    /// a Raft that was handed out solved, or a stub of a later part.
+    /// Whether students have to write code in it. Otherwise it is optional, like
+    /// `kvsrv/src/lib.rs`, a Raft that was handed out solved, or a stub of a later part.
     pub has_task: bool,
 }
 

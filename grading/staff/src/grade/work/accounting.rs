@@ -14,17 +14,15 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::choice::{Assignment, Candidate};
-use super::intake::{Inventory, Submission, short_list};
+use super::intake::{Inventory, Submission, other_module_file, short_list};
 use crate::grade::output::notes::{OPTIONAL_FILES, with_advice};
 use crate::grade::scoring::scope::ExpectedFile;
-use crate::grade::scoring::tree::other_module_file;
 
 /// How many files a note names. No assignment has as many.
 const MAX_NAMED_FILES: usize = 100;
 
-const GET_WHOLE_FOLDER: &str = "check whether these files have work that should count. If so, \
-    replace the submission with a folder or archive that has each file at its path in the handout, \
-    and grade again with --new";
+const GET_WHOLE_FOLDER: &str = "check whether they have work that should count. If so, repack the \
+    submission with each file at its path in the handout, and grade it with --new";
 
 /// The notes on the files of a student or team. `sent` has all of them, except older attempts.
 pub fn notes(sent: Inventory, versions: &[Candidate], assignment: &Assignment) -> Vec<String> {

@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 
 use handout::{File, Plan};
 
+use super::intake::module_of;
+
 /// The path in the handout for a file of a submission.
 pub struct Place {
     pub from: String,
@@ -77,8 +79,6 @@ fn place_as_module(
     let declaration = format!("mod {};", file.trim_end_matches(".rs"));
     let parent = placed.iter().find(|place| sources[&place.from].contains(&declaration))?;
 
-    // The submodules of `a/lib.rs`, `a/mod.rs` and `a.rs` all lie in `a/`.
-    let folder = ["/lib.rs", "/mod.rs", ".rs"].iter().find_map(|end| parent.to.strip_suffix(end));
-    let to = format!("{}/{file}", folder.unwrap_or_default());
+    let to = format!("{}/{file}", module_of(&parent.to));
     Some(Place { from: from.to_owned(), to, is_guess: false })
 }

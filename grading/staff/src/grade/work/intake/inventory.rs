@@ -109,10 +109,12 @@ impl Inventory {
         }
     }
 
-    /// Removes the files that equal one that the compiler can use in `submission`.
+    /// Removes the files that equal one that is graded in `submission`.
     pub fn remove_copies_of(&mut self, submission: &Submission) {
-        for (_, text) in submission.files.iter().filter(|(path, _)| can_be_module(path)) {
-            self.remove_text(text.as_bytes());
+        for (path, text) in &submission.files {
+            if !submission.spare_copies.contains(path) {
+                self.remove_text(text.as_bytes());
+            }
         }
     }
 
@@ -143,10 +145,12 @@ impl Inventory {
     }
 }
 
-/// This accepts more names than the grader does, such as `LOCK.RS` and Canvas's `lock.rs-1.txt`.
+/// This accepts more names than the grader does: `LOCK.RS`, `lock.rs (1)` and `lock.rs-1.txt`.
+/// Editors' backups, such as `lock.rs~` and `lock.rs.orig`, do not count.
 fn is_named_like_source(path: &str) -> bool {
     let name = lowercase_file_name(path);
-    name.ends_with(".rs") || (name.contains(".rs") && name.ends_with(".txt"))
+    let Some((_, rest)) = name.rsplit_once(".rs") else { return false };
+    !rest.trim_end_matches(".txt").contains(|c: char| c.is_alphabetic() || "~#".contains(c))
 }
 
 /// Whether an archive is a single compressed file without code, such as `run.log.gz`.
@@ -159,10 +163,4 @@ fn is_compressed_document(path: &str) -> bool {
 
 fn lowercase_file_name(path: &str) -> String {
     path.rsplit('/').next().unwrap_or(path).to_ascii_lowercase()
-}
-
-/// `kvsrv/src/lock (1).rs` is copied with the rest of its folder, but no `mod` line can name it.
-fn can_be_module(path: &str) -> bool {
-    let stem = path.strip_suffix(".rs").unwrap_or(path);
-    stem.chars().all(|c| c.is_alphanumeric() || c == '_' || c == '/')
 }

@@ -15,6 +15,7 @@
 
 mod entries;
 mod inventory;
+mod modules;
 mod relevance;
 mod root;
 mod selection;
@@ -22,7 +23,7 @@ mod selection;
 mod tests;
 mod text;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
@@ -32,9 +33,11 @@ use lab::rules::Finding;
 use sha2::{Digest as _, Sha256};
 
 use super::loose::{self, Place};
+use crate::grade::students::gradescope::EXPORT;
 pub use entries::is_archive;
 use entries::{Content, Entries, Entry, MAX_UNPACKED_BYTES, add_entry, clean_path, open, unpack};
 pub use inventory::Inventory;
+pub use modules::{module_of, other_module_file};
 use root::has_project;
 use selection::select_graded_files;
 pub use selection::short_list;
@@ -50,6 +53,8 @@ const MAX_NESTED_ARCHIVES: usize = 2;
 pub struct Submission {
     /// The student's files, by their paths in the handout.
     pub files: BTreeMap<String, String>,
+    /// The paths of those `files` that are uncompiled copies of others, such as `lock (1).rs`.
+    spare_copies: BTreeSet<String>,
     /// Files that were changed or added and do not count, with the reason.
     pub ignored: Vec<String>,
     /// The places where it breaks a rule, for example by using a forbidden name.
@@ -93,6 +98,8 @@ pub fn digest<'a>(files: impl IntoIterator<Item = (&'a str, &'a str)>) -> String
 /// author can do.
 pub fn read(path: &Path, handout: &Plan) -> Result<Submission> {
     let mut entries = open(path)?;
+    check_is_no_export(&entries)?;
+
     let mut sent = Inventory::default();
     // The archives that lead to `entries`, such as `homework.zip/labs.zip/`.
     let mut prefix = String::new();
@@ -111,6 +118,21 @@ pub fn read(path: &Path, handout: &Plan) -> Result<Submission> {
 
     sent.add_entries(&prefix, &entries, handout);
     Ok(Submission { sent, ..into_submission(entries, guesses, handout)? })
+}
+
+/// Refuses Gradescope's export of a whole class, if it is still packed or has been renamed.
+fn check_is_no_export(entries: &Entries) -> Result<()> {
+    let Some(top) = entries.keys().find_map(|path| path.strip_suffix(EXPORT)) else {
+        return Ok(());
+    };
+    let prefix = format!("{top}submission_");
+    if entries.keys().filter_map(|path| path.strip_prefix(&prefix)).any(|rest| rest.contains('/')) {
+        bail!(
+            "is Gradescope's export of a whole class. Unpack it, and pass the folders beside \
+             {EXPORT} as --submission"
+        );
+    }
+    Ok(())
 }
 
 /// The archive that has the code, or `None` if the code is among `entries` themselves. Beside

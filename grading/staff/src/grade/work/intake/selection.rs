@@ -11,6 +11,7 @@ use handout::Plan;
 use lab::rules::{self, Finding, Rule};
 
 use super::entries::{Content, Entries, Entry, MAX_COMPARED_BYTES};
+use super::modules::spare_copies;
 use super::root::Root;
 use super::text::{decode, with_lf};
 use super::{MAX_FILE_BYTES, Submission};
@@ -64,6 +65,7 @@ pub(super) fn select_graded_files(entries: &Entries, handout: &Plan) -> Result<S
         let line = format!("{names}: changes are ignored; the current handout's version is used");
         submission.ignored.push(line);
     }
+    submission.spare_copies = spare_copies(&submission.files, handout);
     submission.findings.extend(rules::search(&submission.files));
     Ok(submission)
 }

@@ -14,6 +14,7 @@ use lab::rules::Rule;
 use tempfile::{NamedTempFile, TempDir};
 use zip::write::SimpleFileOptions;
 
+use super::inventory::MAX_SEARCHED_ARCHIVES;
 use super::{MAX_FILE_BYTES, MAX_UNPACKED_BYTES, Submission, read};
 
 /// The path of a file in an archive, and its content.
@@ -258,6 +259,24 @@ fn two_different_projects_are_refused() {
     let other = zip_of(&[("raft/src/raft.rs", b"")]);
     let archives = zip_of(&[("a.zip", &zip_of(&AT_TOP)), ("b.zip", &other)]);
     assert_refused(&archives, "several archives: a.zip, b.zip", "Send only one");
+}
+
+#[test]
+fn an_export_of_a_class_is_not_taken_for_one_student() {
+    let files = [("x/submission_1/raft.rs", RAFT), ("x/submission_metadata.yml", b"")];
+    assert_refused(&zip_of(&files), "export of a whole class", "Unpack it");
+}
+
+#[test]
+fn archives_beyond_the_limit_are_recorded_unopened() {
+    let mut nested = zip_of(&[("fix.rs", b"x")]);
+    for depth in 1..=MAX_SEARCHED_ARCHIVES + 1 {
+        let submission = read_bytes(&zip_of(&[AT_TOP[0], ("a.zip", &nested)])).unwrap();
+        let archives = vec!["a.zip"; depth].join("/");
+        let end = if depth <= MAX_SEARCHED_ARCHIVES { "/fix.rs" } else { " (not unpacked)" };
+        assert_eq!(submission.sent.into_names()[0], archives + end);
+        nested = zip_of(&[("a.zip", &nested)]);
+    }
 }
 
 /// A whole repository has gigabytes in `target`, and they may come first.
