@@ -11,3 +11,4 @@ pub mod stage;
 mod timelines;
 pub mod tree;
 mod users;
+pub mod warnings;

@@ -97,7 +97,10 @@ impl GradeFile {
     /// Points that the findings cost. Each rule costs once.
     pub fn costs(&self, findings: &[Finding]) -> f64 {
         let broken = |rule: &Rule| findings.iter().any(|finding| finding.rule == *rule);
-        self.rule_prices.iter().filter(|(rule, _)| broken(rule)).map(|(_, price)| price).sum()
+        let prices = self.rule_prices.iter().filter(|(rule, _)| broken(rule));
+        let costs: f64 = prices.map(|(_, price)| price).sum();
+        // TOML has `inf` and `nan`, but a report with such a number could not be read back.
+        if costs.is_finite() { costs } else { self.max_points() }
     }
 }
 
