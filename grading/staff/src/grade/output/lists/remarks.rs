@@ -3,7 +3,7 @@
 //! The file has a paragraph for each submission that needs attention, followed by *remarks*, which
 //! are single lines about the class as a whole. Each kind of remark has a function here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use super::{GRADEBOOK, Lists, Row, join_names};
@@ -12,6 +12,8 @@ use crate::grade::lateness::term::Term;
 use crate::grade::output::by_hand::{self, Change};
 use crate::grade::output::report::{Report, Status};
 use crate::grade::output::results::{Counted, GradeChange, Results};
+use crate::grade::scoring::grade_file::GradeFile;
+use crate::grade::scoring::warnings::warnings;
 use crate::grade::students::class::Class;
 use crate::grade::students::roster::Roster;
 
@@ -32,6 +34,7 @@ impl Lists<'_> {
             remarks.extend(rows.iter().filter_map(|row| unmatched_name(roster, row)));
             remarks.extend(shared_repositories(roster, class));
         }
+        remarks.extend(doubtful_settings(rows, folder));
         remarks.extend(missing_submissions(rows));
         if let Some(term) = &self.course.term {
             remarks.extend(term.resolve(class).unused());
@@ -83,6 +86,21 @@ fn shared_repositories(roster: &Roster, class: &Class) -> Vec<String> {
         }
     }
     remarks
+}
+
+/// The warnings about the grade files with which the results were made. Each is read only once.
+fn doubtful_settings(rows: &[Row], folder: &Path) -> BTreeSet<String> {
+    let mut names_by_release = BTreeMap::new();
+    for row in rows {
+        if let Some(report) = row.report().filter(|report| report.status != Status::Unreadable) {
+            names_by_release.insert(&report.release, &row.member.graded_as);
+        }
+    }
+    names_by_release
+        .values()
+        .filter_map(|name| GradeFile::read(&folder.join(name).join("grade.toml")).ok())
+        .flat_map(|grade_file| warnings(&grade_file))
+        .collect()
 }
 
 fn missing_submissions(rows: &[Row]) -> Option<String> {
