@@ -60,7 +60,9 @@ fn the_autograder_of_gradescope_knows_the_time() {
     install_read_only_grader(&course);
 
     // Without a term file, only Gradescope's own due date is known.
-    assert!(run_autograder(&course).contains("Gradescope marks it as late"));
+    let results = run_autograder(&course);
+    assert!(results.contains("Gradescope marks it as late"));
+    assert!(results.contains("stubs are graded instead: kvapi/src/clerk.rs"), "{results}");
 
     // Ada is six days late, of which an extension forgives one.
     course.write_term("extensions = { 'ada@x' = 1 }");

@@ -22,6 +22,8 @@ use crate::{command, text};
 
 /// The file in which the students of these tests work.
 pub const SERVER: &str = "kvsrv/src/server.rs";
+pub const LAB_2_FILES: [&str; 5] =
+    ["kvapi/src/clerk.rs", "kvapi/src/store.rs", "kvsrv/src/clerk.rs", "kvsrv/src/lock.rs", SERVER];
 
 /// Which work of a student was graded, and what its lateness has cost.
 #[derive(Debug, PartialEq)]
@@ -83,6 +85,13 @@ impl Course {
         let path = self.path(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, content).unwrap();
+    }
+
+    /// Writes every file that lab 2 asks for into `folder`.
+    pub fn write_whole_lab(&self, folder: &str, text: &str) {
+        for file in LAB_2_FILES {
+            self.write(&format!("{folder}/{file}"), text);
+        }
     }
 
     pub fn read(&self, name: &str) -> String {
@@ -177,10 +186,14 @@ impl Course {
     }
 
     /// The grader's notes about a student, one on each line. Also checks where they are shown.
+    /// Most students here send only [`SERVER`], so the notes on the other files are left out.
     pub fn notes(&self, name: &str) -> String {
         let report = self.report(name);
         let notes = report["notes"].as_array().unwrap().iter().map(|note| note.as_str().unwrap());
-        let notes: Vec<&str> = notes.collect();
+        let notes: Vec<&str> = notes
+            .filter(|note| !note.starts_with("These files are missing"))
+            .filter(|note| !note.starts_with("The handout supplies"))
+            .collect();
         self.assert_notes_are_shown(name, &notes);
         notes.join("\n")
     }

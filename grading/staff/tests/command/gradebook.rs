@@ -14,7 +14,7 @@ const ENGLISH: &str = "Identifier,Full name,Email address,Status,Group,Grade,Max
 fn graded(roster: &str, folder: &str, name: &str) -> Course {
     let course = Course::new();
     course.write("roster.csv", roster);
-    course.write(&format!("in/{folder}/{SERVER}"), "work");
+    course.write_whole_lab(&format!("in/{folder}"), "work");
     course.grade("--term @/term.toml --roster @/roster.csv");
     course.pretend_graded(name, 80.0);
     course.update_tables();

@@ -70,7 +70,7 @@ fn other_labs_backups_and_undone_changes_cost_nothing() {
     student("backup")
         .work(14, "a")
         .commit(17, &backup, "x")
-        .assert_graded(Outcome::on_time("a"), "");
+        .assert_graded(Outcome::on_time("a"), "not graded: old/");
 }
 
 #[test]

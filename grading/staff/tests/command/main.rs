@@ -3,6 +3,8 @@
 //! `course` and `repository` are their fixtures. This program also plays a dishonest submission:
 //! the module `grade` has the grader run the tests in `cheats`.
 
+#[cfg(unix)]
+mod accounting;
 #[cfg(target_os = "linux")]
 mod autograder;
 #[cfg(target_os = "linux")]
@@ -13,6 +15,8 @@ mod course;
 mod earlier;
 #[cfg(target_os = "linux")]
 mod grade;
+#[cfg(unix)]
+mod grade_file;
 #[cfg(unix)]
 mod gradebook;
 #[cfg(unix)]
