@@ -14,13 +14,16 @@
 //! An error continues the sentence "The submission …", and says what its author can do.
 
 mod entries;
+mod inventory;
+mod modules;
+mod relevance;
 mod root;
 mod selection;
 #[cfg(test)]
 mod tests;
 mod text;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
@@ -30,12 +33,14 @@ use lab::rules::Finding;
 use sha2::{Digest as _, Sha256};
 
 use super::loose::{self, Place};
+use crate::grade::students::gradescope::EXPORT;
 pub use entries::is_archive;
-use entries::{
-    Content, Entries, Entry, MAX_UNPACKED_BYTES, add_entry, clean_path, list_folder, unpack,
-};
+use entries::{Content, Entries, Entry, MAX_UNPACKED_BYTES, add_entry, clean_path, open, unpack};
+pub use inventory::Inventory;
+pub use modules::{module_of, other_module_file};
 use root::has_project;
 use selection::select_graded_files;
+pub use selection::short_list;
 use text::decode;
 
 /// The maximum size of one of the student's files.
@@ -48,6 +53,8 @@ const MAX_NESTED_ARCHIVES: usize = 2;
 pub struct Submission {
     /// The student's files, by their paths in the handout.
     pub files: BTreeMap<String, String>,
+    /// The paths of those `files` that are uncompiled copies of others, such as `lock (1).rs`.
+    spare_copies: BTreeSet<String>,
     /// Files that were changed or added and do not count, with the reason.
     pub ignored: Vec<String>,
     /// The places where it breaks a rule, for example by using a forbidden name.
@@ -55,6 +62,8 @@ pub struct Submission {
     /// Notes for the report, wherever the grader had to guess which folder or path a file belongs
     /// to.
     pub guesses: Vec<String>,
+    /// All files of the folder or archive from which `files` were selected.
+    pub sent: Inventory,
 }
 
 impl Submission {
@@ -88,19 +97,42 @@ pub fn digest<'a>(files: impl IntoIterator<Item = (&'a str, &'a str)>) -> String
 /// When it cannot be read, is too large, or has none of the student's files. The text says what its
 /// author can do.
 pub fn read(path: &Path, handout: &Plan) -> Result<Submission> {
-    let mut entries = if path.is_dir() {
-        list_folder(path)?
-    } else {
-        unpack(fs::read(path).context("cannot be opened. Send it again")?)?
-    };
+    let mut entries = open(path)?;
+    check_is_no_export(&entries)?;
+
+    let mut sent = Inventory::default();
+    // The archives that lead to `entries`, such as `homework.zip/labs.zip/`.
+    let mut prefix = String::new();
 
     let mut guesses = Vec::new();
     for _ in 0..MAX_NESTED_ARCHIVES {
-        let Some(archive) = inner_archive(&entries, handout, &mut guesses)? else { break };
-        let bytes = entries[archive].read(MAX_UNPACKED_BYTES);
-        entries = unpack(bytes.with_context(|| format!("has an archive, {archive}, but"))?)?;
+        let Some(name) = inner_archive(&entries, handout, &mut guesses)? else { break };
+        let name = name.to_owned();
+        let archive = entries.remove(&name).expect("the archive is one of the entries");
+        sent.add_entries(&prefix, &entries, handout);
+
+        let bytes = archive.read(MAX_UNPACKED_BYTES);
+        entries = unpack(bytes.with_context(|| format!("has an archive, {name}, but"))?)?;
+        prefix += &format!("{name}/");
     }
-    into_submission(entries, guesses, handout)
+
+    sent.add_entries(&prefix, &entries, handout);
+    Ok(Submission { sent, ..into_submission(entries, guesses, handout)? })
+}
+
+/// Refuses Gradescope's export of a whole class, if it is still packed or has been renamed.
+fn check_is_no_export(entries: &Entries) -> Result<()> {
+    let Some(top) = entries.keys().find_map(|path| path.strip_suffix(EXPORT)) else {
+        return Ok(());
+    };
+    let prefix = format!("{top}submission_");
+    if entries.keys().filter_map(|path| path.strip_prefix(&prefix)).any(|rest| rest.contains('/')) {
+        bail!(
+            "is Gradescope's export of a whole class. Unpack it, and pass the folders beside \
+             {EXPORT} as --submission"
+        );
+    }
+    Ok(())
 }
 
 /// The archive that has the code, or `None` if the code is among `entries` themselves. Beside
@@ -159,12 +191,26 @@ pub fn read_sources<'a>(
     for (name, path) in files {
         let Some(name) = clean_path(name) else { continue };
         if entries.contains_key(&name) {
-            guesses.push(format!("{name} was sent several times. The newest one is graded."));
+            guesses.push(describe_repeated_name(&name, handout));
         }
         let size = fs::metadata(path).context("cannot be opened. Send it again")?.len();
         add_entry(&mut entries, name, Content::OnDisk(path.to_path_buf()), size)?;
     }
     into_submission(entries, guesses, handout)
+}
+
+/// Two files named `clerk.rs` may be two attempts, or the two files of that name in lab 2.
+fn describe_repeated_name(name: &str, handout: &Plan) -> String {
+    let namesakes = loose::namesakes(name, handout);
+    if namesakes.len() <= 1 {
+        return format!("{name} was sent several times. The newest one is graded.");
+    }
+    let paths: Vec<String> = namesakes.iter().map(|(path, _)| path.display().to_string()).collect();
+    format!(
+        "Only the newest file named {name} is graded. To send {} together, pack the whole folder \
+         as one archive.",
+        paths.join(" and ")
+    )
 }
 
 /// Whether a name is that of a Rust source.
