@@ -131,9 +131,12 @@ fn definitions_that_read_a_shallow_value_alike_are_no_conflict() {
         number: u8,
         #[serde(default)]
         mark: (),
+        /// The value lacks this field, so the older definitions have to be compared.
+        #[serde(default)]
+        added: u8,
     }
 
-    assert_read_as(&[3], Marked { number: 3, mark: () });
+    assert_read_as(&[3], Marked { number: 3, mark: (), added: 0 });
 }
 
 #[test]
