@@ -13,7 +13,7 @@ use tester::kv::{ClientResult, Entry, GenericTest, KvHarness, Op};
 use tester::{lab_test, randstring};
 
 use crate::service::{Delivery, Flaw, KvClerk, kv_cluster, kv_harness};
-use crate::support::{assert_contains, report_of, simulate};
+use crate::support::{assert_contains, assert_fails, report_of, simulate};
 
 fn start_harness(delivery: Delivery) -> KvHarness {
     kv_harness(kv_cluster(delivery, Flaw::None))
@@ -66,6 +66,15 @@ fn bad_history_files_name_the_line() {
 }
 
 // ---- workloads and their checks ----
+
+/// No repetition can cure this error, and a report of the time limit would hide it.
+#[test]
+fn put_at_least_once_reports_a_key_that_cannot_be_created() {
+    assert_fails("Put(k, version 0) gave ErrNoKey", || {
+        let harness = kv_harness(kv_cluster(Delivery::Reliable, Flaw::CreatesNoKey));
+        harness.put_at_least_once(&harness.make_clerk(), "k", "v", Version::ZERO);
+    });
+}
 
 /// Runs the course's workload, in which four clients compete for one key. Their counted Puts must
 /// agree with its final version.

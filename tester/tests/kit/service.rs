@@ -47,6 +47,8 @@ pub(crate) enum Flaw {
     StaleVersions,
     /// The first get of a key after each put returns the value from before that put.
     OldOnce,
+    /// A put of a new key fails with `ErrNoKey`, even at version 0.
+    CreatesNoKey,
 }
 
 struct KvServer {
@@ -78,6 +80,9 @@ impl KvServer {
     fn put(&self, args: PutArgs) -> PutReply {
         let mut store = self.store.lock();
         let previous = store.get(&args.key);
+        if self.flaw == Flaw::CreatesNoKey && previous.is_err() {
+            return PutReply { outcome: Err(Error::NoKey) };
+        }
         let outcome = store.put(args.key.clone(), args.value, args.version);
 
         if self.flaw == Flaw::OldOnce

@@ -171,11 +171,9 @@ impl Harness<Versioned> {
                     )
                 }
                 Err(Error::Maybe | Error::Version) => version = version.next(),
-                Err(error) if version != Version::ZERO => {
-                    fatal!("Put({key}, version {version}) gave {error}")
-                }
                 // The key may not exist yet, so try again to create it.
-                Err(_) => {}
+                Err(Error::TimedOut) if version == Version::ZERO => {}
+                Err(error) => fatal!("Put({key}, version {version}) gave {error}"),
             }
         }
     }
