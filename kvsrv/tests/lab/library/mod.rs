@@ -2,5 +2,6 @@
 //! reports of other tests.
 
 mod lock_hints;
+mod lock_late_put;
 mod lock_reentry;
 mod reports;

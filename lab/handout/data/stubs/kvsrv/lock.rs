@@ -12,7 +12,8 @@ pub struct Lock<C> {
     name: String,
 }
 
-/// [`Lock::release`] was called on an object that does not hold the lock. Nothing has changed.
+/// [`Lock::release`] was called on an object that does not hold the lock. Whoever holds it keeps
+/// it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("this object does not hold the lock: acquire it first")]
 pub struct NotHeld;
@@ -37,7 +38,9 @@ impl<C: Clerk> Lock<C> {
     /// Waits until this object holds the lock, or until `deadline`.
     ///
     /// # Errors
-    /// [`NotAcquired`] if the deadline has passed.
+    /// [`NotAcquired`] if the deadline has passed. A Put that has timed out may have taken the
+    /// lock, or may still do so, and the caller should therefore call [`release`](Lock::release).
+    /// The lab does not require you to handle that Put: see "A Put that arrives late" in the guide.
     pub fn acquire_until(&self, deadline: Instant) -> Result<(), NotAcquired> {
         todo!("2: wait until the lock {} is free, and take it", self.name)
     }
