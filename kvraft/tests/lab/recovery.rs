@@ -144,7 +144,7 @@ fn compare_answers(harness: &KvHarness, server: usize, keys: &[String]) {
         _ => "",
     };
     tester::fatal!(
-        "Get({}) returns {} at S{server}, and {} at S{peer}; this breaks the rule \"all servers \
+        "Get({}) returned {} at S{server}, and {} at S{peer}; this breaks the rule \"all servers \
          reach the same state\"{hint}",
         keys[mismatch],
         describe_found(server_answer),

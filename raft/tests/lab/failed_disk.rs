@@ -60,7 +60,7 @@ fn a_vote_on_a_failed_disk_does_not_count() {
         labrt::sleep(2 * ELECTION_TIMEOUT);
         assert!(
             fixture.is_up(candidate) && !fixture.is_leader(candidate),
-            "S{candidate} is elected, although S{leader} is cut off and S{voter} cannot save a \
+            "S{candidate} was elected, although S{leader} is cut off and S{voter} cannot save a \
              vote\n\
              hint: is a vote granted although its write has failed (Figure 2)?"
         );

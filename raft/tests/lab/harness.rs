@@ -16,6 +16,7 @@
 
 mod commands;
 mod faults;
+mod killed_disk;
 mod roles;
 mod time;
 
@@ -26,6 +27,7 @@ use tester::{Cluster, ClusterOptions, Group, OnNode};
 
 pub use self::commands::{Proposal, random_command};
 pub use self::faults::{FAST_CLOCK, NORMAL_CLOCK, SLOW_CLOCK, delayed_requests, slow_link};
+pub use self::killed_disk::KilledDisk;
 pub use self::time::{ELECTION_TIMEOUT, heartbeats, holds_within, ms, poll, secs, wait_up_to};
 use crate::servers::{Cmd, Peers, Snapshots};
 

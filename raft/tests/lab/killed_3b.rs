@@ -4,7 +4,7 @@
 use raft::{Index, ProposeError, Role};
 use tester::{assert_eq, lab_test};
 
-use crate::harness::{Fixture, Proposal, heartbeats, ms, poll, random_command, secs};
+use crate::harness::{Fixture, KilledDisk, Proposal, heartbeats, ms, poll, random_command, secs};
 use crate::servers::SNAPSHOT_INTERVAL;
 
 /// A service learns that its Raft has stopped because the apply channel closes, even if it still
@@ -49,7 +49,7 @@ fn killed_servers_make_no_majority_3b() {
         let count = fixture.count_applied(index);
         assert!(
             count == 0,
-            "index {index} is committed without a majority of live servers: two of three are \
+            "index {index} was committed without a majority of live servers: two of three are \
              killed\n\
              hint: do killed servers answer?"
         );
@@ -58,7 +58,7 @@ fn killed_servers_make_no_majority_3b() {
         let (current_term, leads) = fixture.peers.state(leader).expect("the server is running");
         assert!(
             !leads || current_term == term,
-            "S{leader} is elected in T{current_term}, although both other servers are killed"
+            "S{leader} was elected in T{current_term}, although both other servers are killed"
         );
         fixture.finish();
     });
@@ -94,16 +94,13 @@ pub fn use_a_killed_server(fixture: &Fixture, victim: Victim) -> (usize, u64) {
         Victim::Follower => fixture.next_server(fixture.leader()),
     };
     let raft = fixture.raft(killed);
-    let disk = fixture.disk(killed);
-    raft.kill();
-    labrt::sleep(ms(100)); // for a save that was in progress
-    let disk_state = || (disk.raft_state_size(), disk.header(), disk.snapshot_size());
-    let before = disk_state();
+    let disk = KilledDisk::kill(fixture, killed);
 
     // Its service keeps using it.
     assert_eq!(raft.state().role, Role::Stopped, "the role of a killed server");
-    assert_eq!(raft.propose("late"), Err(ProposeError::ShutDown), "a killed server's answer");
-    raft.snapshot(Index::new(last_index), b"late".to_vec());
+    let proposed = disk.call("propose", || raft.propose("late"));
+    assert_eq!(proposed, Err(ProposeError::ShutDown), "a killed server's answer");
+    disk.call("snapshot", || raft.snapshot(Index::new(last_index), b"late".to_vec()));
 
     // The leader sends it entries at first, and its snapshot once those are discarded.
     for commands in [1, 2 * SNAPSHOT_INTERVAL] {
@@ -111,7 +108,7 @@ pub fn use_a_killed_server(fixture: &Fixture, victim: Victim) -> (usize, u64) {
             last_index = fixture.commit_on_majority();
         }
         labrt::sleep(heartbeats(2));
-        assert!(disk_state() == before, "S{killed} writes to its disk after it was killed");
+        disk.check_unchanged();
     }
     (killed, last_index)
 }

@@ -63,7 +63,7 @@ fn half_of_a_group_commits_nothing_3b() {
             let count = fixture.count_applied(index);
             if count > 0 {
                 tester::violation!(
-                    "entry {index} is committed, and only two of four servers can have it"
+                    "entry {index} was committed, and only two of four servers can have it"
                 );
             }
         }

@@ -66,6 +66,7 @@ const PHRASES: &[(At, &str)] = &[
     (At::Step, "$server stays in T$term"),
     (At::Step, "$server has gone from T$other to T$term"),
     (At::Step, "$server is elected in T$term | role=leader"),
+    (At::Earlier, "$server was elected in T$term | role=leader"),
     (At::Step, "$server still leads term $term | role=leader"),
     (At::Earlier, "$server in T$term"),
     (At::Earlier, "$server led T$term | role=leader"),

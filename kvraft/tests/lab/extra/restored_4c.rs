@@ -208,7 +208,7 @@ impl WrongState<'_> {
         let found = describe_found(&first.reading.found);
         let expected = describe_found(&Ok(first.expected.clone()));
         let observed = format!(
-            "S{server} {what_happened}, and Get({key}) returns {found} there; the last Put left \
+            "S{server} {what_happened}, and Get({key}) returned {found} there; the last Put left \
              {expected} ({} of {keys_read} keys are wrong)",
             mismatches.len()
         );

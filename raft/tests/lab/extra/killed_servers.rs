@@ -5,7 +5,7 @@
 use tester::lab_test;
 
 use super::{three_servers, three_servers_with_snapshots};
-use crate::harness::{Proposal, holds_within, ms, random_command, secs, wait_up_to};
+use crate::harness::{KilledDisk, Proposal, holds_within, random_command, secs, wait_up_to};
 use crate::killed_3b::{Victim, use_a_killed_server};
 
 /// A leader adopts a later term from a candidate that it cannot vote for, and is killed with its
@@ -31,10 +31,7 @@ fn a_killed_server_casts_no_unused_vote_3b() {
             wait_up_to(secs(1), || fixture.status(killed).term.get() > term);
         }
 
-        fixture.raft(killed).kill();
-        labrt::sleep(ms(100)); // for a save that was in progress
-        let disk_state = || (fixture.disk(killed).raft_state_size(), fixture.disk(killed).header());
-        let before = disk_state();
+        let disk = KilledDisk::kill(&fixture, killed);
         let old_term = fixture.status(candidate).term;
 
         // The other follower has the whole log, so a live server would vote for it.
@@ -45,7 +42,7 @@ fn a_killed_server_casts_no_unused_vote_3b() {
             "S{candidate} is elected, although it can reach only S{killed}, which is killed\n\
              hint: does a killed server grant a vote in its current term?"
         );
-        assert!(disk_state() == before, "S{killed} writes to its disk after it was killed");
+        disk.check_unchanged();
 
         // The two live servers must make progress, although the killed one rejects every request.
         fixture.heal();

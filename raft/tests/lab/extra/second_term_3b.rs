@@ -114,7 +114,7 @@ impl MinorityCommit {
     /// Fails the test, with these observations as the steps of its report.
     fn report(self, fixture: &Fixture) {
         let Self { servers: [a, b, c, d], last_stale_index, index, term, .. } = self;
-        let observed = format!("entry {index} is committed; only two of five servers can have it");
+        let observed = format!("entry {index} was committed; only two of five servers can have it");
         let delivered_at = (0..5)
             .map(|server| fixture.peers.delivered_at(server, index))
             .min()

@@ -155,7 +155,10 @@ fn check_follower(
     let term = fixture.status(follower).term.get();
     if has_delivered && term < entry_term {
         let delivers = format!("S{follower} delivers entry {index} of T{entry_term}");
-        let observed = format!("{delivers}, although it has never left T{term}");
+        let observed = format!(
+            "S{follower} has delivered entry {index} of T{entry_term}, although it has never left \
+             T{term}"
+        );
         let stalls = format!("S{sender} gets a proposal, and the test stalls its tasks");
 
         let finding = Finding::new("a request carries no entry of a later term", observed)

@@ -130,7 +130,7 @@ fn fail_shared_reply(
 ) -> ! {
     let Answer { reply, new_leader, returned_at } = *answer;
     let observed = format!(
-        "`submit` at the deposed leader S{old_leader} returns {reply:?}, the same reply as an \
+        "`submit` at the deposed leader S{old_leader} has returned {reply:?}, the same reply as an \
          equal request of another caller has got at S{new_leader}"
     );
     let submitted = format!("callers submit Inc to S{old_leader}, which is cut off");

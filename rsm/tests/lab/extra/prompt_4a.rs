@@ -254,7 +254,7 @@ impl FailedCall {
     fn fail_test(&self, fixture: &Fixture, setup_at: Duration, setup: &[&str]) -> ! {
         let FailedCall { server, error, returned_at } = self;
         let nodes = [fixture.group().server_name(*server)];
-        let observed = format!("S{server} is running, but its `submit` returns {error:?}");
+        let observed = format!("S{server} is running, but its `submit` has returned {error:?}");
         let mut finding = Finding::new(ERROR_KIND_RULE, observed).not_safety().nodes(nodes);
         for &step in setup {
             finding = finding.step(setup_at, nodes, step);

@@ -155,7 +155,7 @@ impl Scenarios {
         result: &Result<String, Error>,
     ) -> ! {
         let observed =
-            format!("S{leader}'s side has no majority, but Get({key}) returns {result:?}");
+            format!("S{leader}'s side has no majority, but Get({key}) returned {result:?}");
         if result.is_err() {
             self.fail(Finding::new("a clerk retries until its deadline", observed));
         }
@@ -181,7 +181,7 @@ impl Scenarios {
             Error::Version | Error::NoKey => SUCCEEDS,
             _ => "a call returns the answer of the state machine",
         };
-        let observed = format!("{call} returns {error}, although nothing competes with it");
+        let observed = format!("{call} returned {error}, although nothing competes with it");
         self.fail(Finding::new(rule, observed))
     }
 
@@ -210,6 +210,6 @@ impl Scenarios {
 }
 
 /// Describes the result of [`Clerk::read`], which is the same for an absent key and an empty value.
-pub(super) fn outcome_of_get(found: &str) -> String {
+fn outcome_of_get(found: &str) -> String {
     if found.is_empty() { "finds nothing".to_owned() } else { format!("returns {found:?}") }
 }

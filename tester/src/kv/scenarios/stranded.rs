@@ -15,7 +15,7 @@ use std::time::Duration;
 use runner::{Finding, run_time};
 
 use super::calls::{Clerk, PendingRead, Write};
-use super::story::{Hint, RIGHT_VALUE, outcome_of_get};
+use super::story::{Hint, RIGHT_VALUE};
 use super::{ANSWER_TIME, Scenarios, cut_requests, sleep_ms};
 use crate::kv::deposed::restrict;
 use crate::kv::harness::KvHarness;
@@ -67,7 +67,8 @@ impl Scenarios {
         let call = format!("Get({changed_key})");
         let found = self.finish_stranded_get(waiting_get, &d, &call, asked_at, leader);
         if found != "ab" {
-            let observed = format!("{call} {}, after {change}", outcome_of_get(&found));
+            let value = if found.is_empty() { "nothing".to_owned() } else { format!("{found:?}") };
+            let observed = format!("{call} has found {value}, after {change}");
             self.fail(Finding::new(RIGHT_VALUE, observed).hint(ERROR_HINT));
         }
     }

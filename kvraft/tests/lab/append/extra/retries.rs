@@ -165,7 +165,7 @@ impl Stage {
         let found = self.expect_answer(clerk_a, &call_text, began..ended, result);
         if found != "a" {
             self.add_step(ended, &[&clerk_a.node()], format!("the call has returned {found:?}"));
-            let observed = format!("{call_text} returns {found:?} instead of \"a\"");
+            let observed = format!("{call_text} has returned {found:?} instead of \"a\"");
             let finding = Finding::new("a Get returns the value despite lost replies", observed);
             self.fail(finding.hint(hint));
         }

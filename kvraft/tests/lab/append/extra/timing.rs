@@ -43,7 +43,7 @@ pub fn check_retries(
 
         let seconds = gap.as_secs_f64();
         let observed =
-            format!("after a request to {server}, the clerk sends nothing for {seconds:.1} s");
+            format!("after a request to {server}, the clerk sent nothing for {seconds:.1} s");
         stage.fail(
             Finding::new("a clerk tries again within 2.1 s", observed).not_safety().hint(hint),
         );
@@ -71,7 +71,7 @@ impl ReturnedCall<'_> {
         }
 
         let result = self.result.map_or_else(|error| error.to_string(), |()| "OK".to_owned());
-        let outcome = format!("returns {result} after {} ms", took.as_millis());
+        let outcome = format!("has returned {result} after {} ms", took.as_millis());
         self.add_steps(stage, &outcome);
 
         let call_text = self.call.describe("key");
@@ -92,7 +92,7 @@ impl ReturnedCall<'_> {
         let seconds = took.as_secs_f64();
         let requests = self.caller.sent_since(self.time.start).len();
         let outcome =
-            format!("returns {:?} after {seconds:.1} s and {requests} requests", self.result);
+            format!("has returned {:?} after {seconds:.1} s and {requests} requests", self.result);
         self.add_steps(stage, &outcome);
 
         let call_text = self.call.describe("key");

@@ -31,7 +31,7 @@ impl WrongSnapshotTerm {
     pub fn report(self, fixture: &Fixture) {
         let Self { leader, follower, index, last_index, entry_term, delivered_term, .. } = self;
         let observed = format!(
-            "S{follower} delivers a snapshot up to {index} with T{delivered_term}, but entry \
+            "S{follower} has delivered a snapshot up to {index} with T{delivered_term}, but entry \
              {index} is of T{entry_term}"
         );
 
@@ -62,7 +62,7 @@ pub(super) fn report_redelivery(
     restarted_at: Duration,
 ) {
     let observed =
-        format!("S0 has restarted and hears no leader, but delivers a snapshot up to {index}");
+        format!("S0 has restarted and hears no leader, but has delivered a snapshot up to {index}");
 
     let finding = Finding::new("Raft does not deliver the saved snapshot", observed)
         .not_safety()

@@ -171,7 +171,7 @@ impl HastyElection {
     pub fn describe(self, fixture: &Fixture) -> Finding {
         let Self { leader, ahead, led_term, later_term, next_term, noticed_at, .. } = self;
         let observed = format!(
-            "S{leader} steps down as leader of T{led_term}, and starts the election of \
+            "S{leader} stepped down as leader of T{led_term}, and started the election of \
              T{next_term} within {} ms",
             IMMEDIATELY.as_millis()
         );

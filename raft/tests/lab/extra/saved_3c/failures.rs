@@ -55,7 +55,7 @@ impl UnsavedVote {
     pub fn report(self, fixture: &Fixture) {
         let Self { candidate, voter, next_term, asked_at, deposed_at } = self;
         let observed = format!(
-            "S{candidate} is elected in T{next_term}, although it reaches only S{voter}, whose \
+            "S{candidate} was elected in T{next_term}, although it reaches only S{voter}, whose \
              saved state has not changed since before it was asked"
         );
         let asked_at = took_role_at(fixture, candidate, next_term, Role::Candidate).min(asked_at);

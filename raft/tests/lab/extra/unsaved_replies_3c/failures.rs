@@ -29,7 +29,7 @@ impl EarlyCommit {
     pub fn report(self, fixture: &Fixture) {
         let Self { leader, follower, absent, index, .. } = self;
         let observed = format!(
-            "S{leader} applies entry {index}, although S{absent} is cut off and S{follower} cannot \
+            "S{leader} applied entry {index}, although S{absent} is cut off and S{follower} cannot \
              have saved it"
         );
 

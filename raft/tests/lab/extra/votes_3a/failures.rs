@@ -35,7 +35,7 @@ impl DoubleVote {
     pub fn report(self, fixture: &Fixture) {
         let Self { first, second, next_term, ran_at, asked_at, .. } = self;
         let observed = format!(
-            "S{second} is elected in T{next_term}, although it reaches only S{first}, which was \
+            "S{second} was elected in T{next_term}, although it reaches only S{first}, which was \
              itself a candidate in that term (§5.2)"
         );
         let ran_at = took_role_at(fixture, first, next_term, Role::Candidate).min(ran_at);
