@@ -2,14 +2,16 @@
 //! it and records their operations for the linearizability check.
 //!
 //! Each clerk is the solution's, wrapped in a [`CheckedClerk`] that checks when it retries and what
-//! it returns after a retry.
+//! it returns after a retry. A [`ServerWitness`] checks which Puts the server accepts.
+
+pub mod logged_lock;
 
 use kvsrv::KvServer;
 use labrpc::ClientEnd;
 use tester::kv::KvHarness;
 use tester::{Client, Cluster, ClusterOptions, Findings, hosted};
 
-use crate::witness::{CheckedClerk, OnViolation};
+use crate::witness::{CheckedClerk, OnViolation, ServerWitness};
 
 /// Whether the network delays and loses messages at random.
 #[derive(Clone, Copy, PartialEq)]
@@ -35,8 +37,10 @@ fn start(title: &str, network: Network, on_violation: OnViolation) -> KvHarness 
     cluster.begin(title);
 
     let findings = Findings::of_run();
+    let witness = ServerWitness::new(findings.clone());
     let make_clerk = move |client: &Client, servers: Vec<ClientEnd>| {
-        CheckedClerk::new(client, servers[0].clone(), findings.clone(), on_violation)
+        let server = witness.watch(client, servers[0].clone());
+        CheckedClerk::new(client, server, findings.clone(), on_violation)
     };
     let random_keys = false;
     KvHarness::new(cluster, make_clerk, random_keys)

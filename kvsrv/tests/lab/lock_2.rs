@@ -7,11 +7,11 @@
 use std::time::Duration;
 
 use kvapi::{Clerk, Error, Version};
-use kvsrv::Lock;
 use labrt::channel::{Receiver, TryRecvError};
 use tester::kv::TestClerk;
 use tester::{fatal, lab_test};
 
+use crate::harness::logged_lock::LoggedLock;
 use crate::harness::{Network, set_up};
 use crate::lock_story::{Event, LockJournal, WatchedClerk};
 
@@ -73,7 +73,7 @@ struct LockClient<'a> {
 impl LockClient<'_> {
     /// Takes turns at the lock until a token arrives on `stop`. Returns the number of turns.
     fn run(&self, stop: &Receiver<()>) -> u64 {
-        let lock = Lock::new(self.watched.clone(), LOCK_NAME);
+        let lock = LoggedLock::with_clerk(self.watched.clone(), self.clerk.client(), LOCK_NAME);
         // All clients try to create the key, and it does not matter which one succeeds.
         let _ = self.clerk.put(GUARDED_KEY, "", Version::ZERO);
 
@@ -130,7 +130,7 @@ impl LockClient<'_> {
     }
 
     /// Releases the lock, which must succeed for its holder.
-    fn release(&self, lock: &Lock<WatchedClerk>) {
+    fn release(&self, lock: &LoggedLock) {
         self.watched.record(Event::ReleaseCalled);
         if let Err(error) = lock.release() {
             let number = self.clerk.number();

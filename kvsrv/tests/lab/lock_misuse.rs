@@ -1,11 +1,12 @@
 //! Errors of the lock for invalid calls: a `release` by a client that does not hold the lock must
-//! return `NotHeld`, and change nothing.
+//! return `NotHeld`, and leave the lock with its holder.
 
 use std::time::Duration;
 
-use kvsrv::{Lock, NotHeld};
-use tester::{assert_eq, lab_test};
+use kvsrv::NotHeld;
+use tester::lab_test;
 
+use crate::harness::logged_lock::{LoggedLock, check_result};
 use crate::harness::{Network, set_up};
 
 const LOCK_NAME: &str = "l";
@@ -18,18 +19,23 @@ const ACQUIRE_LIMIT: Duration = Duration::from_secs(10);
 fn only_the_holder_releases_2() {
     lab_test!(|| {
         let harness = set_up("Test: lock misuse", Network::Reliable);
-        let first = Lock::new(harness.make_clerk(), LOCK_NAME);
-        let second = Lock::new(harness.make_clerk(), LOCK_NAME);
+        let first = LoggedLock::new(&harness.make_clerk(), LOCK_NAME);
+        let second = LoggedLock::new(&harness.make_clerk(), LOCK_NAME);
 
         // The lock's key does not even exist yet.
-        assert_eq!(first.release(), Err(NotHeld));
+        check_result(LOCK_NAME, first.release(), Err(NotHeld), "release of an unused lock");
 
         // The other client's attempt must leave the lock with its holder, who releases it once.
         let deadline = labrt::now() + ACQUIRE_LIMIT;
-        assert_eq!(first.acquire_until(deadline), Ok(()), "a lock that nobody holds");
-        assert_eq!(second.release(), Err(NotHeld), "release while another client holds the lock");
-        assert_eq!(first.release(), Ok(()));
-        assert_eq!(first.release(), Err(NotHeld));
+        check_result(LOCK_NAME, first.acquire_until(deadline), Ok(()), "a lock that nobody holds");
+        check_result(
+            LOCK_NAME,
+            second.release(),
+            Err(NotHeld),
+            "release while another client holds the lock",
+        );
+        check_result(LOCK_NAME, first.release(), Ok(()), "release by the holder of the lock");
+        check_result(LOCK_NAME, first.release(), Err(NotHeld), "a second release of the lock");
 
         // This returns only if the failed calls have left the lock usable.
         second.acquire();

@@ -12,6 +12,8 @@
 //! that sends it. If a clerk sends from tasks of its own, the witness cannot tell which call they
 //! work for, and checks nothing.
 
+mod server;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +24,7 @@ use labrt::Instant;
 use parking_lot::Mutex;
 use tester::{Client, Finding, Findings, run_time};
 
+pub use self::server::ServerWitness;
 use crate::harness::node_name;
 
 const REJECTED_RETRY_RULE: &str = "a rejected retry returns ErrMaybe";
@@ -219,7 +222,7 @@ impl CheckedClerk {
         }
 
         let observed = format!(
-            "{method}({key:?}) sends another request after {} ms, while the last one is still in \
+            "{method}({key:?}) sent another request after {} ms, while the last one was still in \
              flight",
             (retry.sent_at - previous.sent_at).as_millis()
         );

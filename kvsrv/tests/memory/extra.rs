@@ -41,8 +41,10 @@ fn mem_ten_bytes_for_each_client_2() {
 
         assert!(
             growth < CLIENTS as usize * BYTES_PER_CLIENT,
-            "{growth} bytes of memory remain of {CLIENTS} Puts to one key: not less than \
-             {BYTES_PER_CLIENT} for each"
+            "{growth} bytes of memory remain of {CLIENTS} Puts to one key, which is {} for each, \
+             but must be less than {BYTES_PER_CLIENT}; a value has {VALUE_BYTES} bytes\n\
+             hint: does the server keep old values, or anything about its clients?",
+            growth / CLIENTS as usize
         );
         cluster.end();
         cluster.cleanup();

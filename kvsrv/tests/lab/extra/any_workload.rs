@@ -18,7 +18,7 @@ const MAX_CLIENTS: usize = 10;
 
 /// A call may return this long before its deadline, since a clerk may give up instead of pausing
 /// beyond it.
-const EARLY_MARGIN: Duration = Duration::from_millis(200);
+pub(super) const EARLY_MARGIN: Duration = Duration::from_millis(200);
 /// A call may return this long after its deadline.
 const LATE_MARGIN: Duration = Duration::from_secs(1);
 
@@ -137,6 +137,6 @@ fn check_timed_out(function: &str, call: JoinHandle<TimedResult>, timeout: Durat
 
     let TimedResult { result, elapsed } = KvHarness::join(call);
     if result != Err(Error::TimedOut) || elapsed + EARLY_MARGIN < timeout {
-        fatal!("{situation}, and returns {result:?} after {:.1} s", elapsed.as_secs_f64());
+        fatal!("{situation}, and returned {result:?} after {:.1} s", elapsed.as_secs_f64());
     }
 }

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvapi::{Clerk, Error, Version};
-use kvsrv::{Lock, NotAcquired, NotHeld};
+use kvsrv::{NotAcquired, NotHeld};
 use labrpc::LinkFaults;
 use labrt::Instant;
 use labrt::channel::{self, Receiver};
@@ -29,6 +29,7 @@ use parking_lot::Mutex;
 use tester::kv::{KvHarness, TestClerk};
 use tester::{fatal, lab_test};
 
+use crate::harness::logged_lock::{LoggedLock, latest_calls};
 use crate::harness::{Network, set_up};
 
 /// The time from the call of `acquire_until` to its deadline.
@@ -82,7 +83,7 @@ fn acquire_until_returns_at_its_deadline_2() {
 
 fn run_case(harness: &KvHarness, case: Case) {
     let Case { lock_name, is_race, rejection, .. } = case;
-    let holder = Lock::new(harness.make_clerk(), lock_name);
+    let holder = LoggedLock::new(&harness.make_clerk(), lock_name);
     if !is_race {
         holder.acquire();
     }
@@ -108,7 +109,9 @@ fn run_case(harness: &KvHarness, case: Case) {
     wait_for_return(&progress, lock_name, deadline);
     check_waiter(&KvHarness::join(waiter), lock_name);
     if let Err(error) = holder.release() {
-        fatal!("the holder of the lock {lock_name} calls release, and gets {error:?}");
+        let message =
+            format!("the holder of the lock {lock_name} calls release, and gets {error:?}");
+        latest_calls(lock_name).fatal(message);
     }
 }
 
@@ -123,7 +126,7 @@ struct WaiterResults {
 /// Tries to acquire the lock, and then calls `release` on a healthy network, as a caller should
 /// after a failed attempt.
 fn run_waiter(clerk: &FailingClerk, case: Case, deadline: Instant) -> WaiterResults {
-    let lock = Lock::new(clerk.clone(), case.lock_name);
+    let lock = LoggedLock::with_clerk(clerk.clone(), clerk.clerk.client(), case.lock_name);
     clerk.progress.lock().calls_until_outage = Some(case.answered_calls);
     let acquired = lock.acquire_until(deadline);
     let time_left = deadline - labrt::now();
@@ -167,17 +170,21 @@ fn wait_for_return(progress: &Mutex<Progress>, lock_name: &str, deadline: Instan
 /// Checks that the waiter has tried until its deadline, and never believed that it held the lock.
 fn check_waiter(results: &WaiterResults, name: &str) {
     if results.acquired.is_ok() {
-        fatal!("two clients acquired the lock {name}: `acquire_until` returns Ok while it is held");
+        latest_calls(name).fatal(format!(
+            "two clients acquired the lock {name}: `acquire_until` returned Ok while it was held"
+        ));
     }
     if results.time_left > MARGIN {
         let seconds = results.time_left.as_secs_f64();
-        fatal!("`acquire_until` gives up on the lock {name} {seconds:.1} s before its deadline");
+        latest_calls(name).fatal(format!(
+            "`acquire_until` gave up on the lock {name} {seconds:.1} s before its deadline"
+        ));
     }
     if results.released != Err(NotHeld) {
-        fatal!(
-            "`release` returns Ok for a client whose `acquire_until` has returned NotAcquired, \
-             while another client holds the lock {name}"
-        );
+        latest_calls(name).fatal(format!(
+            "`release` returned Ok for a client whose `acquire_until` has returned NotAcquired, \
+             while another client held the lock {name}"
+        ));
     }
 }
 

@@ -6,11 +6,12 @@
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Error};
-use kvsrv::{Lock, NotAcquired};
+use kvsrv::NotAcquired;
 use tester::kv::TestClerk;
-use tester::{assert_eq, fatal, lab_test};
+use tester::{fatal, lab_test};
 
 use super::lock_handover::release_with_a_lost_reply;
+use crate::harness::logged_lock::{LoggedLock, check_result, latest_calls};
 use crate::harness::{Network, set_up};
 
 /// Far more than a free lock needs, even on an unreliable network.
@@ -77,14 +78,14 @@ fn hold_two_locks(network: Network) {
 /// The solution's lock together with its name. Each method fails the test if the lock misbehaves.
 pub struct NamedLock {
     name: &'static str,
-    lock: Lock<TestClerk>,
+    lock: LoggedLock,
     clerk: TestClerk,
     network: Network,
 }
 
 impl NamedLock {
     pub fn new(clerk: &TestClerk, name: &'static str, network: Network) -> NamedLock {
-        NamedLock { name, lock: Lock::new(clerk.clone(), name), clerk: clerk.clone(), network }
+        NamedLock { name, lock: LoggedLock::new(clerk, name), clerk: clerk.clone(), network }
     }
 
     /// Acquires the lock, which must be free. `other_locks` tells the report what else is held.
@@ -101,12 +102,12 @@ impl NamedLock {
         } else {
             ""
         };
-        fatal!(
+        latest_calls(self.name).fatal(format!(
             "by the results of acquire and release, the lock {} is free, but `acquire_until` fails \
              with a deadline in {} s, while {other_locks} is held{hint}",
             self.name,
             ACQUIRE_LIMIT.as_secs()
-        );
+        ));
     }
 
     /// Whether a Get finds the lock's key. If not, there is no evidence that it names a holder.
@@ -116,15 +117,17 @@ impl NamedLock {
 
     #[track_caller]
     fn release(&self) {
-        assert_eq!(self.lock.release(), Ok(()), "the release of the lock {}", self.name);
+        let context = format!("the release of the lock {}", self.name);
+        check_result(self.name, self.lock.release(), Ok(()), &context);
     }
 
     /// Checks that another client cannot acquire a lock with the same name.
     #[track_caller]
     fn check_excludes(&self, rival: &TestClerk) {
-        let rival_lock = Lock::new(rival.clone(), self.name);
+        let rival_lock = LoggedLock::new(rival, self.name);
         let result = rival_lock.acquire_until(labrt::now() + RIVAL_TIME);
-        assert_eq!(result, Err(NotAcquired), "two clients acquired the lock {}", self.name);
+        let context = format!("two clients acquired the lock {}", self.name);
+        check_result(self.name, result, Err(NotAcquired), &context);
     }
 
     /// Checks that a lock which has been held has written its key. Catches: a lock whose key is its

@@ -5,4 +5,4 @@ mod any_workload;
 mod lock_deadline;
 mod lock_handover;
 pub mod lock_names;
-mod retries;
+pub mod retries;

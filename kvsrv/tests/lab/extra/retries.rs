@@ -8,8 +8,9 @@ use std::time::Duration;
 use kvapi::{Clerk as _, Error, Version};
 use labrpc::LinkFaults;
 use labrt::Instant;
-use tester::{Group, TestOptions, assert_eq, lab_test};
+use tester::{Group, TestOptions, assert_eq, fatal, lab_test};
 
+use super::any_workload::EARLY_MARGIN;
 use crate::harness::{Network, set_up_strict};
 
 const KEY: &str = "k";
@@ -74,16 +75,35 @@ fn a_clerk_pauses_only_briefly_2() {
 }
 
 /// Makes a call that must time out, and checks how many requests it has sent to the only server.
-fn check_retries(servers: &Group, method: &str, call: impl FnOnce(Instant) -> Result<(), Error>) {
+pub fn check_retries(
+    servers: &Group,
+    method: &str,
+    call: impl FnOnce(Instant) -> Result<(), Error>,
+) {
     let count_before = servers.rpc_count(0);
-    let result = call(labrt::now() + CALL_TIME);
+    let called_at = labrt::now();
+    let result = call(called_at + CALL_TIME);
+    let elapsed = called_at.elapsed();
     assert_eq!(result, Err(Error::TimedOut), "a {method} that gets no reply");
 
     // The last request may still be on its way.
     labrt::sleep(REQUEST_TIMEOUT);
     let sent = servers.rpc_count(0) - count_before;
-    assert!(
-        sent >= MIN_REQUESTS,
+    if sent >= MIN_REQUESTS {
+        return;
+    }
+
+    // The count says something about the pauses only if the call has used all its time.
+    if elapsed + EARLY_MARGIN < CALL_TIME {
+        fatal!(
+            "a {method} was given {} s, but returned ErrTimedOut after {:.1} s and {sent} \
+             requests; this breaks the rule \"a clerk retries until its deadline\"\n\
+             hint: does the clerk limit its attempts, or give up before a long pause?",
+            CALL_TIME.as_secs(),
+            elapsed.as_secs_f64()
+        );
+    }
+    fatal!(
         "a {method} has sent only {sent} requests in {} s, although each failed within {} ms; this \
          breaks the rule \"a clerk pauses for at most 100 ms before a retry\"",
         CALL_TIME.as_secs(),
