@@ -119,7 +119,9 @@ impl SharedFolder {
     fn check_may_rename(&self, from: &str, to: &str) {
         if self.is_half_written(from) {
             let problem = format!(
-                "{to} is half-written: it is renamed from {from} while a write to that file is open"
+                "{to} is half-written: it is renamed from {from} while a write to that file is \
+                 open\n\
+                 hint: does each execution of a task have a temporary name of its own?"
             );
             self.failures.story.fatal_about(from, problem);
         }

@@ -52,6 +52,12 @@ fn reduce_parallelism_1() {
             ..Conditions::default()
         };
         let observed = run_job("Test: reduce parallelism", WordCount, conditions);
+        if observed.max_parallel.reduce < 2 {
+            tester::Findings::of_run().hint(
+                "does a worker that got no task ask again within a second, and does it get a \
+                 reduce task while another one is running?",
+            );
+        }
         assert_eq!(
             observed.max_parallel.reduce, 2,
             "the most reduce tasks that 2 workers execute at the same time"

@@ -29,7 +29,7 @@ pub fn check(story: &Story) {
         if let Some(previous) = previous
             && let Some(objection) = find_objection(story, previous, execution)
         {
-            report(previous, execution, objection);
+            report(&executions[..index], previous, execution, objection);
         }
     }
 }
@@ -48,7 +48,8 @@ fn find_objection(story: &Story, previous: &Execution, repeat: &Execution) -> Op
         (true, true) => None,
         (true, false) => Some(
             "but a worker has 10 s for a task\n\
-             hint: does the timer start again each time that a task is handed out?",
+             hint: is the timeout 10 s, and does the timer start again each time that a task is \
+             handed out?",
         ),
         (false, true) => Some(
             "though no worker has failed at it\nhint: does the timer free a finished task too?",
@@ -63,13 +64,14 @@ fn may_have_begun_late(story: &Story, execution: &Execution) -> bool {
     story.has_fault(&execution.worker, earliest_assignment..execution.began)
 }
 
-/// Fails the test with a report that shows both executions.
-fn report(previous: &Execution, repeat: &Execution, objection: &str) -> ! {
+/// Fails the test with a report that shows `repeat`, and the `earlier` executions of its task.
+fn report(earlier: &[Execution], previous: &Execution, repeat: &Execution, objection: &str) -> ! {
     let mut facts = Facts::default();
-    for Execution { worker, task, began, details, .. } in [previous, repeat] {
+    let same_task = earlier.iter().filter(|execution| execution.task == repeat.task);
+    for Execution { worker, task, began, details, .. } in same_task.chain([repeat]) {
         facts = facts.step(*began, [worker], format!("{worker} begins {task}{details}"));
     }
 
     let seconds = (repeat.began - previous.began).as_secs_f64();
-    facts.fatal(format!("{} is handed out again after {seconds:.1} s, {objection}", repeat.task))
+    facts.fatal(format!("{} was handed out again after {seconds:.1} s, {objection}", repeat.task))
 }

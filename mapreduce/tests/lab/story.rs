@@ -129,6 +129,22 @@ impl Story {
         facts
     }
 
+    /// A guess at why the job has ended without an output file, if a worker that was replaced has
+    /// finished its task, and so reported it, during the reduce phase.
+    pub fn hint_for_missing_output(&self) -> Option<&'static str> {
+        let all = self.executions();
+        let first_reduce =
+            all.iter().find(|execution| matches!(execution.task, Task::Reduce { .. }))?;
+        let late = all.iter().rfind(|execution| {
+            execution.was_replaced(&all) && execution.ended >= Some(first_reduce.began)
+        })?;
+
+        Some(match late.task {
+            Task::Map { .. } => "can the late report of a map task finish a reduce task?",
+            Task::Reduce { .. } => "does a task that is reported twice count as two tasks?",
+        })
+    }
+
     /// Whether this worker has crashed or begun to stall during this time.
     pub fn has_fault(&self, worker: &str, during: Range<Duration>) -> bool {
         self.journal.entries().iter().any(|(time, entry)| {

@@ -81,3 +81,23 @@ fn a_story_shows_the_report_of_a_worker_that_was_replaced() {
         assert_eq!(story.facts(MAX_STEPS), expected);
     });
 }
+
+#[test]
+fn a_late_report_is_suspected_only_once_its_worker_has_finished() {
+    simulate(|| {
+        let story = Story::default();
+        let hint = || story.hint_for_missing_output().unwrap_or_default();
+        record_next_second(&story, "a", [maps("x"), Event::StallsUntilReduce]);
+        record_next_second(&story, "b", [maps("x"), Event::MapReturns]);
+        record_next_second(&story, "b", [reduces("k"), Event::Stalls(Duration::from_secs(3))]);
+        assert_eq!(hint(), "");
+
+        record_next_second(&story, "a", [Event::MapReturns]);
+        assert!(hint().contains("late report of a map task"), "{}", hint());
+
+        let publishes = Event::Publishes("mr-out-0".to_owned());
+        record_next_second(&story, "a", [reduces("k"), publishes.clone()]);
+        record_next_second(&story, "b", [publishes]);
+        assert!(hint().contains("reported twice"), "{}", hint());
+    });
+}
