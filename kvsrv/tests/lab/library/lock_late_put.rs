@@ -9,7 +9,7 @@ use kvapi::{Clerk as _, Version};
 use kvsrv::{Lock, NotAcquired, NotHeld};
 use labrpc::LinkFaults;
 use tester::kv::{KvHarness, TestClerk};
-use tester::{Backend, TestOptions, assert_eq, lab_test};
+use tester::{TestOptions, assert_eq, lab_test};
 
 use crate::harness::{Network, set_up};
 
@@ -113,10 +113,9 @@ fn compete_with_deadlines() {
 }
 
 #[test]
-#[ignore = "endurance"]
 fn clients_that_give_up_never_orphan_the_lock() {
-    for seed in 1..=1000 {
-        let run = tester::run(Backend::Sim, seed, &TestOptions::default(), compete_with_deadlines);
-        assert!(run.verdict.is_pass(), "seed {seed}: {}", run.verdict.report());
-    }
+    lab_test!(|| {
+        tester::require_simulator("run for a minute in no time");
+        compete_with_deadlines();
+    });
 }
