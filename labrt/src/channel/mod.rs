@@ -22,6 +22,12 @@ use simulated::Channel;
 
 /// A channel that holds at most `capacity` values; with 0, a send waits until its value has been
 /// received (a rendezvous).
+///
+/// The back ends differ in what happens to queued values when the last receiver is dropped. The
+/// simulator drops them immediately, but on threads they may live until the last sender is dropped
+/// too. So if you queue a request with a [`oneshot`](crate::oneshot) for its reply, and the worker
+/// exits, only a simulated caller is sure to get an error. Wait for such a reply with a timeout, or
+/// use an [`unbounded`] channel, which drops its values immediately on both back ends.
 #[track_caller]
 pub fn bounded<T>(capacity: usize) -> (Sender<T>, Receiver<T>) {
     match sim::context() {
