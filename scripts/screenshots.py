@@ -17,7 +17,6 @@ from pathlib import Path
 
 BROWSER_OPTIONS = [
     "--headless",
-    "--no-sandbox",
     "--disable-gpu",
     "--disable-background-networking",
     "--hide-scrollbars",
@@ -49,6 +48,9 @@ def take(html: str) -> bytes:
     if not shutil.which(program):
         raise OSError(f"a new screenshot needs {program}; install it, or set CHROMIUM")
 
+    # Chromium refuses to run as root with its sandbox.
+    options = [*BROWSER_OPTIONS, "--no-sandbox"] if os.geteuid() == 0 else BROWSER_OPTIONS
+
     with tempfile.TemporaryDirectory() as folder:
         page = Path(folder, "page.html")
         page.write_text(html, encoding="utf-8")
@@ -56,7 +58,7 @@ def take(html: str) -> bytes:
         paths = [f"--user-data-dir={folder}/browser", f"--screenshot={file}", str(page)]
         try:
             result = subprocess.run(
-                [program, *BROWSER_OPTIONS, *paths],
+                [program, *options, *paths],
                 check=False,
                 capture_output=True,
                 text=True,
