@@ -259,7 +259,7 @@ fn a_story_follows_a_shard_through_every_move_and_blames_only_a_former_owner() {
         "a former owner accepts nothing",
         "from G1 to G2",
         "G3 becomes the owner",
-        "G3 accepts",
+        "G3 has accepted",
         "G1 answers",
     ];
     assert_in_order(&report, &phrases);
@@ -274,7 +274,7 @@ fn a_story_follows_a_shard_through_every_move_and_blames_only_a_former_owner() {
         "from G1 to G2 in configuration",
         "then to G3 in configuration",
         "a shard arrives whole",
-        "G1 accepts",
+        "G1 has accepted",
         "G2 becomes the owner",
         "G3 owns shard",
         "G3 answers",

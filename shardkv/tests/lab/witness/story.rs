@@ -243,7 +243,7 @@ impl Facts {
         let text = match answer.content.version {
             0 => format!("{source} answers that {key} does not exist"),
             version if answer.is_write => {
-                format!("{source} accepts a Put of {key} as version {version}")
+                format!("{source} has accepted a Put of {key} as version {version}")
             }
             version => format!("{source} answers Get({key}) with version {version}"),
         };
