@@ -5,8 +5,9 @@
 //! ```
 //!
 //! A lock that is stuck retries until the run's time limit, and thousands of requests then hide the
-//! one that matters. So the log counts retries instead of listing them, and ends a simulated run
-//! once they are clearly in vain. It has no task of its own, and does not change a run that passes.
+//! one that matters. So the log counts retries instead of listing them, and records a finding
+//! once they seem to be in vain. That finding explains a later failure, but fails no test, because
+//! the guide sets no time for `acquire`.
 
 mod call;
 mod history;
@@ -127,7 +128,7 @@ impl LoggedClerk {
         }
     }
 
-    /// Logs a Get or Put that has returned, and fails the test if the lock is stuck.
+    /// Logs a Get or Put that has returned, and records a finding if the lock is stuck.
     fn record(&self, operation: Operation) {
         // On threads, a busy machine can hold up a correct lock for any length of time.
         if !labrt::is_simulated() {
@@ -136,12 +137,9 @@ impl LoggedClerk {
 
         let mut history = self.history.lock();
         history.add_operation(self.object, operation);
-        if history.is_stuck() {
-            // The lock's destructor may use the clerk while this task unwinds. It then finds an
-            // empty history, and so cannot fail a second time.
-            let stuck = std::mem::take(&mut *history);
+        if let Some(finding) = history.take_stuck_call() {
             drop(history);
-            stuck.fail_as_stuck();
+            Findings::of_run().record(finding);
         }
     }
 }

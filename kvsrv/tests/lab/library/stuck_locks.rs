@@ -14,6 +14,8 @@ use crate::harness::logged_lock::{LoggedClerk, Method, latest_calls};
 use crate::harness::{Network, set_up};
 
 const KEY: &str = "l";
+/// More rounds than fit into the time limit.
+const ENDLESS: usize = 1000;
 const SHORT_PAUSE: Duration = Duration::from_millis(200);
 
 /// A clerk that loses the reply to every successful Put.
@@ -59,7 +61,7 @@ fn poll(clerks: &[&LoggedClerk], rounds: usize, pause: Duration) {
     }
 }
 
-/// With the long pause, the lock has made too few attempts to be stopped before the time limit.
+/// With the long pause, the lock has made too few attempts to count as stuck before the time limit.
 #[test]
 fn a_lock_that_waits_for_itself_is_shown_with_its_uncertain_put() {
     for (pause, repeats) in [(SHORT_PAUSE, "(50 times"), (Duration::from_secs(7), "(18 times")] {
@@ -68,7 +70,7 @@ fn a_lock_that_waits_for_itself_is_shown_with_its_uncertain_put() {
             let winner = begin_acquire(&harness);
             let bystander = begin_acquire(&harness);
             let _ = winner.put(KEY, "a", Version::ZERO);
-            poll(&[&winner, &bystander], 100, pause);
+            poll(&[&winner, &bystander], ENDLESS, pause);
         });
 
         assert_in_order(
@@ -92,7 +94,7 @@ fn a_release_that_never_ends_is_shown_with_its_uncertain_put() {
         first.begin_call(Method::Release);
         let _ = first.put(KEY, "", Version::new(1));
         acquire(&harness, "b", 2);
-        poll(&[&first], 100, SHORT_PAUSE);
+        poll(&[&first], ENDLESS, SHORT_PAUSE);
     });
 
     assert_in_order(
@@ -114,7 +116,7 @@ fn a_release_that_frees_nothing_is_shown_before_the_stuck_acquire() {
         let first = acquire(&harness, "a", 0);
         first.begin_call(Method::Release);
         first.end_call(None);
-        poll(&[&begin_acquire(&harness)], 100, SHORT_PAUSE);
+        poll(&[&begin_acquire(&harness)], ENDLESS, SHORT_PAUSE);
     });
 
     assert_in_order(&report, &["`release` returns Ok, without a Get or Put", "(50 times"]);
@@ -123,7 +125,7 @@ fn a_release_that_frees_nothing_is_shown_before_the_stuck_acquire() {
 
 #[test]
 fn a_lock_may_wait_for_a_holder_and_for_a_slow_rival() {
-    let run = tester::run(Backend::Sim, 1, &TestOptions::default(), || {
+    let report = full_report("patient_lock", || {
         let harness = start();
         let holder = acquire(&harness, "a", 0);
         let eager = begin_acquire(&harness);
@@ -135,6 +137,19 @@ fn a_lock_may_wait_for_a_holder_and_for_a_slow_rival() {
         holder.end_call(None);
         poll(&[&eager], 100, SHORT_PAUSE);
         poll(&[&slow], 10, Duration::from_secs(3));
+        fatal!("the end");
+    });
+    assert!(!report.contains("the lock is stuck"), "{report}");
+}
+
+#[test]
+fn a_lock_that_recovers_after_many_retries_passes() {
+    let run = tester::run(Backend::Sim, 1, &TestOptions::default(), || {
+        let harness = start();
+        let clerk = begin_acquire(&harness);
+        let _ = clerk.put(KEY, "a", Version::ZERO);
+        poll(&[&clerk], 100, SHORT_PAUSE);
+        clerk.end_call(None);
     });
     assert!(run.verdict.is_pass(), "{}", run.verdict.report());
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use kvapi::{Error, Version};
-use tester::{Facts, run_time};
+use tester::{Finding, run_time};
 
 use crate::witness::describe_outcome;
 
@@ -148,7 +148,7 @@ impl Call {
 
     /// Adds a step for the call's last write and for each operation after it. If there is no write,
     /// or too much has happened since, the steps are the Get and the Put that it may be repeating.
-    pub fn with_retries(&self, mut story: Facts) -> Facts {
+    pub fn with_retries(&self, mut story: Finding) -> Finding {
         let Call { node, method, operations, .. } = self;
         let last_write = operations.iter().rposition(|repeated| repeated.as_write().is_some());
         let first_shown = match last_write {

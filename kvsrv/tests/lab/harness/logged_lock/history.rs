@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvapi::Error;
-use tester::{Facts, TIME_LIMIT, run_time};
+use tester::{Facts, Finding, TIME_LIMIT, run_time};
 
 use super::call::{Call, Method, Operation};
+
+const PROGRESS_RULE: &str = "a lock waits only for another holder";
 
 /// A history keeps as many finished calls as a report has room for.
 const MAX_FINISHED_CALLS: usize = 4;
@@ -33,15 +35,14 @@ struct FinishedCall {
 }
 
 impl FinishedCall {
-    /// Adds the step in which this call returns.
-    fn with_return(&self, story: Facts) -> Facts {
+    /// The text of the step in which this call returns.
+    fn describe_return(&self) -> String {
         let Call { node, method, .. } = &self.call;
         let result = match method {
             Method::New | Method::Acquire => "returns".to_owned(),
             _ => format!("returns {}", self.error.unwrap_or("Ok")),
         };
-        let text = format!("{node}'s {method} {result}, {}", self.call.describe_last_operations());
-        story.step(self.returned_at, [node], text)
+        format!("{node}'s {method} {result}, {}", self.call.describe_last_operations())
     }
 }
 
@@ -56,6 +57,7 @@ pub struct LockHistory {
     holders: BTreeMap<usize, Arc<FinishedCall>>,
     /// When a call last began or returned.
     progress_at: Duration,
+    has_reported_stuck_call: bool,
 }
 
 impl LockHistory {
@@ -107,7 +109,12 @@ impl LockHistory {
 
     /// A step for each of the calls that have returned last.
     pub fn latest_calls(&self) -> Facts {
-        self.finished.iter().fold(Facts::default(), |story, call| call.with_return(story))
+        let mut story = Facts::default();
+        for finished in &self.finished {
+            story =
+                story.step(finished.returned_at, [&finished.call.node], finished.describe_return());
+        }
+        story
     }
 
     /// A guess at why two objects hold the lock, if they do and their Puts suggest a reason.
@@ -137,7 +144,7 @@ impl LockHistory {
         })
     }
 
-    pub fn is_stuck(&self) -> bool {
+    fn is_stuck(&self) -> bool {
         let now = run_time();
         if now < self.progress_at + STUCK_TIME {
             return false;
@@ -148,19 +155,28 @@ impl LockHistory {
         fewest_operations.is_some_and(|count| count >= STUCK_OPERATIONS || now > TIME_LIMIT)
     }
 
-    /// Fails the test with the call that most likely holds up the others, and with what happened
-    /// before that call began to repeat itself.
-    pub fn fail_as_stuck(&self) -> ! {
-        let calls = self.due_calls().map(|open| &open.call);
-        let call = calls
-            .max_by_key(|call| (call.method == Method::Release, call.sees_own_write()))
-            .expect("a stuck lock has a call that is due");
-
-        let mut story = Facts::default();
-        if let Some(last) = self.finished.back() {
-            story = last.with_return(story);
+    /// The first time that the lock is stuck, describes the call that most likely holds up the
+    /// others, and what happened before that call began to repeat itself.
+    pub fn take_stuck_call(&mut self) -> Option<Finding> {
+        if self.has_reported_stuck_call || !self.is_stuck() {
+            return None;
         }
-        call.with_retries(story).fatal(self.describe_stuck_call(call))
+        self.has_reported_stuck_call = true;
+
+        let calls = self.due_calls().map(|open| &open.call);
+        let call =
+            calls.max_by_key(|call| (call.method == Method::Release, call.sees_own_write()))?;
+        let mut finding = Finding::new(PROGRESS_RULE, self.describe_stuck_call(call))
+            .not_safety()
+            .stuck_since(self.progress_at);
+
+        if let Some(hint) = hint_for_stuck_call(call) {
+            finding = finding.hint(hint);
+        }
+        if let Some(last) = self.finished.back() {
+            finding = finding.step(last.returned_at, [&last.call.node], last.describe_return());
+        }
+        Some(call.with_retries(finding))
     }
 
     fn describe_stuck_call(&self, call: &Call) -> String {
@@ -171,15 +187,23 @@ impl LockHistory {
             let idle = (run_time() - self.progress_at).as_secs_f64();
             message += &format!(", although no caller has had the lock for {idle:.1} s");
         }
-
-        let is_uncertain = call.last_write().is_some_and(|put| put.result == Err(Error::Maybe));
-        if is_uncertain && call.method == Method::Release {
-            message += "\nhint: its Put has returned ErrMaybe, and may have freed the lock. Does \
-                        `release` end even if another client has acquired it since?";
-        } else if is_uncertain && call.sees_own_write() {
-            message += "\nhint: its Put has returned ErrMaybe, and the key has that value. Can \
-                        the lock tell that it waits for itself?";
-        }
         message
+    }
+}
+
+fn hint_for_stuck_call(call: &Call) -> Option<&'static str> {
+    let is_uncertain = call.last_write().is_some_and(|put| put.result == Err(Error::Maybe));
+    if is_uncertain && call.method == Method::Release {
+        Some(
+            "its Put has returned ErrMaybe, and may have freed the lock. Does `release` end even \
+             if another client has acquired it since?",
+        )
+    } else if is_uncertain && call.sees_own_write() {
+        Some(
+            "its Put has returned ErrMaybe, and the key has that value. Can the lock tell that it \
+             waits for itself?",
+        )
+    } else {
+        None
     }
 }
