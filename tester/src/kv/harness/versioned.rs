@@ -158,6 +158,9 @@ impl Harness<Versioned> {
         // Each rejection makes us try the next version. This many mean that we have missed it.
         const MAX_VERSIONS_TO_TRY: u64 = 100;
         let limit = version.get() + MAX_VERSIONS_TO_TRY;
+        // An occasional ErrNoKey at version 0 is left to the check of the history.
+        const MAX_FAILED_CREATIONS: u32 = 10;
+        let mut failed_creations = 0;
 
         loop {
             match self.put(clerk, key, value, version) {
@@ -173,6 +176,9 @@ impl Harness<Versioned> {
                 Err(Error::Maybe | Error::Version) => version = version.next(),
                 // The key may not exist yet, so try again to create it.
                 Err(Error::TimedOut) if version == Version::ZERO => {}
+                Err(_) if version == Version::ZERO && failed_creations < MAX_FAILED_CREATIONS => {
+                    failed_creations += 1;
+                }
                 Err(error) => fatal!("Put({key}, version {version}) gave {error}"),
             }
         }
