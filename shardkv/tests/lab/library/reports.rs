@@ -139,7 +139,9 @@ fn a_query_after_the_last_request_does_not_excuse_a_clerk() {
         });
         Findings::of_run().fail(finding)
     });
-    assert_in_order(&report, &["hint: ", "after silence?", "10 to groups, 1 to the store"]);
+    let phrases =
+        ["only after its last request", "hint: ", "after silence?", "10 to groups, 1 to the store"];
+    assert_in_order(&report, &phrases);
 }
 
 /// Group 2 runs on servers that traces call G7. The story must connect the two names, and must not

@@ -33,14 +33,20 @@ impl StuckCall<'_> {
             return self.diagnose_owner(shard, server, ownership);
         }
 
-        let hint = if self.informed_at().is_some_and(is_recent) {
+        let is_informed = self.informed_at().is_some_and(is_recent);
+        let hint = if is_informed {
             "does the clerk use the servers of the latest configuration?"
         } else {
             "does the clerk call query after ErrWrongGroup, and after silence?"
         };
+        let mut evidence = format!("{ownership}; {}", self.describe_last_store_reply());
+        if self.traffic.store_replied_at.is_some_and(is_recent) && !is_informed {
+            evidence += ", only after its last request to a group";
+        }
+
         Diagnosis {
             rule: "a clerk finds the owner",
-            evidence: format!("{ownership}; {}", self.describe_last_store_reply()),
+            evidence,
             // Without a configuration, no clerk could find the owner.
             hint: self.facts.current_config().is_some().then_some(hint),
         }
