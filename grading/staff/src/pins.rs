@@ -3,7 +3,7 @@
 //! Planted bugs replace passages of the sources, and the solutions of earlier releases call private
 //! methods of raft-core. So a private rename can break them although the workspace compiles. This
 //! check reports that in seconds, and names the entry to correct. It only checks libraries, and
-//! runs no test.
+//! runs no test. The generator of mutants quotes paths and statements, so it is checked too.
 //!
 //! A handout can also be broken without any bug or solution in it, because it replaces some of our
 //! files by others. So after an error, the tree is checked once more without them, and they are
@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use handout::{File, Track};
 
+use crate::gallery::mutants::{Code, GENERATOR, insert_mutants};
 use crate::gallery::{Bug, Raft, solved_plan};
 use crate::solutions::{self, Solution};
 use compiler::{CompileError, packages_of, type_check};
@@ -24,7 +25,7 @@ use compiler::{CompileError, packages_of, type_check};
 /// A *tree*: all files of a workspace, by their paths in it.
 type Files = BTreeMap<PathBuf, File>;
 
-/// Checks both sets of planted bugs and all solutions, and prints what no longer fits. Returns
+/// Checks the planted bugs, the mutants and all solutions, and prints what no longer fits. Returns
 /// whether everything does.
 pub fn check() -> Result<bool> {
     let root = handout::root()?;
@@ -41,6 +42,7 @@ pub fn check() -> Result<bool> {
 
     report(check_bugs(&root, Raft::Own));
     report(check_bugs(&root, Raft::Course));
+    report(check_mutants(&root));
     for track in Track::ALL {
         for solution in solutions::for_track(&root, track)? {
             report(check_solution(&root, &solution));
@@ -48,13 +50,13 @@ pub fn check() -> Result<bool> {
     }
 
     match problems.len() {
-        0 => println!("PASS: the cuts, the planted bugs and the solutions fit the sources"),
+        0 => println!("PASS: the cuts, planted bugs, mutants and solutions fit the sources"),
         _ => println!("FAIL: CONTRIBUTING.md, \"What an edit also touches\", says what to do"),
     }
     Ok(problems.is_empty())
 }
 
-// The planted bugs and the solutions.
+// The planted bugs, the mutants and the solutions.
 
 /// Type-checks a Raft with all its bugs planted, and returns the problems.
 fn check_bugs(root: &Path, raft: Raft) -> Result<Vec<String>> {
@@ -106,6 +108,31 @@ fn bug_at<'a>(error: &CompileError, files: &Files, bugs: &'a [Bug]) -> Option<(&
     before.extend(lines.next()?.chars().take(error.column));
     let bug = bugs.get(handout::plant::last_switch(&before)?)?;
     Some((bug, bug.edits.iter().find(|edit| error.file == Path::new(&edit.file))?.line))
+}
+
+/// Checks what the generator of mutants quotes, and type-checks the mutated libraries, which no
+/// step of CI builds. Returns the problems.
+fn check_mutants(root: &Path) -> Result<Vec<String>> {
+    let plain = Code::Libraries.files(root)?;
+    let mut stale = Code::Libraries.stale_quotations(&plain);
+    stale.extend(Code::Solutions.stale_quotations(&Code::Solutions.files(root)?));
+    if !stale.is_empty() {
+        return Ok(stale);
+    }
+
+    let mut files = plain.clone();
+    let mutants = insert_mutants(&mut files, Code::Libraries)?;
+    let packages = packages_of(&files, mutants.iter().map(|mutant| Path::new(&mutant.file)));
+    let check = |files: &Files| type_check(root, "pins-mutants", files, &packages);
+    attribute_errors(check, &files, || Ok(plain), describe_mutant_error)
+}
+
+fn describe_mutant_error(CompileError { file, line, message, .. }: &CompileError) -> String {
+    format!(
+        "{}:{line}: does not compile with its mutants: {message}\n  If a statement here cannot be \
+         deleted, add it to UNSKIPPABLE in {GENERATOR}.",
+        file.display()
+    )
 }
 
 /// Type-checks a solution in today's handout, and returns the problems.

@@ -10,8 +10,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use lab::binaries::{Built, QUICK, Selection, Test, cargo, mark_versions};
 
-use super::generate::{self, Mutant};
+use super::generate::{self, Mutant, UNSKIPPABLE};
 use super::switch;
+
+/// The file with the table [`UNSKIPPABLE`], for messages.
+pub const GENERATOR: &str = "grading/staff/src/gallery/mutants/generate.rs";
 
 /// The code to mutate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
@@ -79,6 +82,41 @@ impl Code {
             Code::Libraries => &LIBRARIES,
         }
     }
+
+    /// Whether the file at this path gets mutants.
+    pub fn contains(self, path: &Path) -> bool {
+        self.units().iter().any(|unit| unit.contains(&path.to_string_lossy()))
+    }
+
+    /// All files of the workspace that has this code, without mutants.
+    pub fn files(self, root: &Path) -> Result<BTreeMap<PathBuf, handout::File>> {
+        match self {
+            Code::Solutions => solution_files(root),
+            Code::Libraries => library_files(root),
+        }
+    }
+
+    /// Describes each path and statement that our tables quote, but that `files` no longer have.
+    pub fn stale_quotations(self, files: &BTreeMap<PathBuf, handout::File>) -> Vec<String> {
+        let mut problems = Vec::new();
+        for prefix in self.units().iter().flat_map(|unit| unit.prefixes) {
+            if !files.keys().any(|path| path.to_string_lossy().starts_with(prefix)) {
+                problems.push(format!("{}: no file's path begins with `{prefix}`", file!()));
+            }
+        }
+
+        // Only the libraries have such statements.
+        if self == Code::Libraries {
+            for start in UNSKIPPABLE {
+                let mutated = files.iter().filter(|(path, _)| self.contains(path));
+                let mut lines = mutated.flat_map(|(_, file)| file.text().lines());
+                if !lines.any(|line| line.trim_start().starts_with(start)) {
+                    problems.push(format!("{GENERATOR}: no statement begins with `{start}`"));
+                }
+            }
+        }
+        problems
+    }
 }
 
 /// The files of this repository.
@@ -102,10 +140,7 @@ fn solution_files(root: &Path) -> Result<BTreeMap<PathBuf, handout::File>> {
 
 /// Writes a copy of the workspace with all mutants. Returns its folder and the mutants.
 pub fn write_copy(root: &Path, code: Code) -> Result<(PathBuf, Vec<Mutant>)> {
-    let mut files = match code {
-        Code::Solutions => solution_files(root)?,
-        Code::Libraries => library_files(root)?,
-    };
+    let mut files = code.files(root)?;
     let mutants = insert_mutants(&mut files, code)?;
 
     let name = format!("mutants-of-{code:?}").to_lowercase();
@@ -117,12 +152,15 @@ pub fn write_copy(root: &Path, code: Code) -> Result<(PathBuf, Vec<Mutant>)> {
 }
 
 /// Rewrites those `files` that belong to `code`, and returns their mutants.
-fn insert_mutants(files: &mut BTreeMap<PathBuf, handout::File>, code: Code) -> Result<Vec<Mutant>> {
+pub fn insert_mutants(
+    files: &mut BTreeMap<PathBuf, handout::File>,
+    code: Code,
+) -> Result<Vec<Mutant>> {
     let mut mutants = Vec::new();
     let mut crate_roots = BTreeSet::new();
     for (path, file) in files.iter_mut() {
         let name = path.to_string_lossy();
-        if code.units().iter().any(|unit| unit.contains(&name)) {
+        if code.contains(path) {
             file.bytes = generate::mutate(&name, file.text(), &mut mutants)?.into_bytes();
             if let Some((folder, _)) = name.split_once("/src/") {
                 crate_roots.insert(format!("{folder}/src/lib.rs"));

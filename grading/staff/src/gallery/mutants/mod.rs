@@ -24,7 +24,7 @@ use lab::drive::Interrupts;
 
 use super::accusations::{self, Report};
 use super::parallel::in_parallel;
-pub use copy::Code;
+pub use copy::{Code, GENERATOR, insert_mutants};
 use copy::{build, tests_of, write_copy};
 use generate::Mutant;
 use judge::{Judged, Verdict, judge_all};
