@@ -21,6 +21,7 @@ use anyhow::Result;
 pub use built::{Binary, Built, Test, absolute, divert_runs};
 pub(crate) use built::{NO_PACKAGE, share_runs_folder, test_name};
 pub(crate) use listing::remove_repetitions;
+pub(crate) use profiles::profile_to_repeat;
 pub use profiles::{OPTIMISED, QUICK, profile_for};
 pub(crate) use project::{at_root, packages, root};
 pub use project::{cargo, crates, mark_versions, workspace};

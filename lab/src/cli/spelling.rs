@@ -6,7 +6,7 @@ pub(crate) const POSITIONAL: &str = "";
 
 /// Whether a make target has started this command. Messages then use the names of the Makefile.
 pub fn under_make() -> bool {
-    std::env::var_os("MAKELEVEL").is_some() && runner::has_makefile()
+    runner::make_program().is_some()
 }
 
 /// An option as the user typed it: `--seed abc`, or `SEED=abc` for make. An empty `option` stands
@@ -30,10 +30,9 @@ pub(crate) fn warn_unused(options: &[(&str, bool)], reason: &str) {
 /// A command for the user: `make replay LAB=3a …`, `cargo lab replay --lab 3a …`, or the same
 /// without `cargo` outside the workspace. `make` is its target, and `lab` its subcommand.
 pub fn command(make: &str, lab: &str, options: &[(&str, &str)]) -> String {
-    let start = if under_make() {
-        format!("make {make}")
-    } else {
-        format!("{} {lab}", runner::lab_program())
+    let start = match runner::make_program() {
+        Some(program) => format!("{program} {make}"),
+        None => format!("{} {lab}", runner::lab_program()),
     };
     options.iter().fold(start, |command, (option, value)| command + " " + &typed(option, value))
 }

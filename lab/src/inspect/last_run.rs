@@ -11,6 +11,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use runner::ServerVariables;
 use serde::{Deserialize, Serialize};
 
 /// What is needed to find or repeat a run.
@@ -27,11 +28,14 @@ pub struct LastRun {
     /// Whether it ran on real threads, in which case it has no log and cannot be repeated.
     #[serde(default)]
     pub is_on_threads: bool,
+    #[serde(default, skip_serializing_if = "ServerVariables::is_empty")]
+    pub variables: ServerVariables,
 }
 
 impl LastRun {
     pub fn new(lab: String, test: &str, seed: Option<u64>) -> LastRun {
-        LastRun { lab, test: test.to_owned(), seed, ..LastRun::default() }
+        let variables = ServerVariables::from_env();
+        LastRun { lab, test: test.to_owned(), seed, variables, ..LastRun::default() }
     }
 }
 

@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 
 use anyhow::{Context as _, Result, bail};
-use runner::InputHead;
+use runner::{InputHead, ServerVariables};
 
-use crate::binaries::{Build, Selection, Test, absolute};
+use crate::binaries::{Build, Purpose, Selection, Test, absolute};
 use crate::cli::choice::{PartNames, TestChoice};
 use crate::inspect::last_run::{CommandStart, LastRun};
 use crate::options::{number, typed};
@@ -40,19 +40,21 @@ pub struct Replay {
     /// Follow this schedule of faults; add --test if the file names no test
     #[arg(long, value_name = "FILE", conflicts_with = "seed")]
     schedule: Option<PathBuf>,
+    #[arg(skip)]
+    variables: ServerVariables,
 }
 
 impl Replay {
     /// The replay of `run`, with the build options of `choice`.
     pub(crate) fn of(run: LastRun, choice: &TestChoice) -> Replay {
-        let LastRun { lab, test, seed, schedule, .. } = run;
+        let LastRun { lab, test, seed, schedule, variables, .. } = run;
         let choice = TestChoice {
             parts: PartNames::named(&lab),
             test: Some(test),
             profile: choice.profile.clone(),
             binary: choice.binary.clone(),
         };
-        Replay { choice, seed, expect: None, schedule }
+        Replay { choice, seed, expect: None, schedule, variables }
     }
 
     /// Warns of the options that choose a run, for a command that reads a file instead.
@@ -70,6 +72,8 @@ pub(crate) struct PreparedRun {
     schedule: Option<PathBuf>,
     /// The trace hash that the run must have.
     expect: Option<String>,
+    /// Those of an earlier command's run. The user's environment overrides them.
+    variables: ServerVariables,
 }
 
 /// Repeats a run, which becomes the one that `lab log` shows. The test executes it twice. Returns
@@ -111,18 +115,46 @@ pub(crate) fn prepare(args: &Replay) -> Result<PreparedRun> {
         // A schedule from `lab play` names a test that belongs to no part of the labs, so the part
         // only says what to build.
         play::find(&build, Some(name))?
+    } else if let Some(Schedule { head, .. }) = &schedule
+        && !head.package.is_empty()
+        && choice.binary.is_none()
+        && head.test == name
+    {
+        find_saved_test(&build, head)?
     } else {
         only_match(&build.tests(Some(name))?, name)?.clone()
     };
 
-    let mut run =
-        PreparedRun { test, seed: args.seed, schedule: None, expect: args.expect.clone() };
+    let mut run = PreparedRun {
+        test,
+        seed: args.seed,
+        schedule: None,
+        expect: args.expect.clone(),
+        variables: args.variables.clone(),
+    };
     if let Some(schedule) = schedule {
         schedule.check_is_for(&run.test)?;
         run.seed = Some(schedule.head.seed);
         run.schedule = Some(absolute(&schedule.path));
     }
     Ok(run)
+}
+
+/// The test that has saved a schedule. `likely` builds only the test programs in which lab tests
+/// usually are, so the package's other programs are searched next.
+fn find_saved_test(likely: &Build, schedule: &InputHead) -> Result<Test> {
+    let name = schedule.test.as_str();
+    let built = likely.selection.build_for(Purpose::Sweep, &likely.profile)?;
+    let found = likely.selection.tests_for(Purpose::Sweep, &built.binaries, Some(name));
+    let mut tests = found.unwrap_or_default();
+    tests.retain(|test| test.package == schedule.package && test.name() == name);
+
+    if tests.is_empty() {
+        let package = Selection::Packages(vec![schedule.package.clone()]);
+        let built = package.build_for(Purpose::Test, &likely.profile)?;
+        tests = package.tests_for(Purpose::Test, &built.binaries, Some(name))?;
+    }
+    only_match(&tests, name).cloned()
 }
 
 /// A schedule file. Only the test reads its faults.
@@ -239,6 +271,7 @@ impl PreparedRun {
     /// The command that runs the test under this seed or schedule.
     fn command(&self) -> Command {
         let mut command = self.test.command();
+        command.envs(self.variables.iter().filter(|(name, _)| std::env::var_os(name).is_none()));
         command.envs(self.seed.map(|seed| ("LAB_SEED", seed.to_string())));
         command.envs(self.schedule.as_ref().map(|path| ("LAB_SCHEDULE", path)));
         command

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use runner::Cause;
+use runner::{Cause, ServerVariables};
 use serde::{Deserialize, Serialize};
 
 use crate::binaries::Test;
@@ -32,6 +32,9 @@ pub struct Failure {
     pub detail: Vec<String>,
     /// Identifies the run in a replay.
     pub trace_hash: Option<String>,
+    /// Such as `LAB_DISK`, without which the seed gives another run.
+    #[serde(default, skip_serializing_if = "ServerVariables::is_empty")]
+    pub variables: ServerVariables,
 }
 
 impl Failure {
@@ -48,6 +51,7 @@ impl Failure {
             what: run.what.unwrap_or_default(),
             detail,
             trace_hash: run.trace_hash,
+            variables: ServerVariables::from_env(),
         })
     }
 

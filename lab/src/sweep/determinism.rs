@@ -150,7 +150,9 @@ impl Comparison {
         let number = seed.to_string();
         let options = [("lab", test.part.as_str()), ("test", name), ("seed", &number)];
         let replay_command = command("replay", "replay", &options);
-        self.progress.print(&format!("{name} seed {seed}: {what}\n    {replay_command}"));
+        let variables = runner::ServerVariables::from_env();
+        self.progress
+            .print(&format!("{name} seed {seed}: {what}\n    {variables}{replay_command}"));
     }
 }
 

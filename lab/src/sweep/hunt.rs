@@ -133,6 +133,13 @@ impl Search {
                 (Some(again), None) => println!("STILL FAILS {}", again.line()),
                 (Some(again), Some(code)) => println!("REGRESSION since {code}: {}", again.line()),
                 (None, Some(_)) => {}
+                (None, None) if failure.variables != runner::ServerVariables::from_env() => {
+                    let Failure { variables, .. } = failure;
+                    println!(
+                        "found with other variables, so still open: {variables}{}",
+                        failure.line()
+                    );
+                }
                 (None, None) => {
                     println!("fixed: {}", failure.line());
                     database.mark_fixed(index)?;

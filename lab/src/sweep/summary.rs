@@ -11,6 +11,7 @@ use runner::some_of;
 use super::causes::{Failure, by_cause};
 use super::interval::wilson;
 use super::report::{Report, TestReport};
+use crate::binaries::profile_to_repeat;
 use crate::options::{command, typed};
 
 /// How many unreached coverage points a summary lists. Listing all would be noise, because a sweep
@@ -58,7 +59,7 @@ impl Report {
             for line in &first.detail {
                 writeln!(text, "    | {line}")?;
             }
-            writeln!(text, "    {}", self.replay_command(first))?;
+            writeln!(text, "    {}{}", first.variables, self.replay_command(first))?;
         }
         Ok(())
     }
@@ -144,14 +145,17 @@ impl Report {
     /// again.
     fn replay_command(&self, failure: &Failure) -> String {
         let Failure { lab, test, seed, .. } = failure;
+        let profile = profile_to_repeat(&self.profile).map(|name| ("profile", name));
         if self.backend == "threads" {
-            let options = [("test", test.as_str()), ("backend", "threads")];
+            let mut options = vec![("test", test.as_str()), ("backend", "threads")];
+            options.extend(profile);
             return command(&format!("test-{lab}"), &format!("test {lab}"), &options);
         }
 
         let seed = seed.to_string();
         let mut options = vec![("lab", lab.as_str()), ("test", test), ("seed", &seed)];
         options.extend(failure.trace_hash.as_deref().map(|hash| ("expect", hash)));
+        options.extend(profile);
         command("replay", "replay", &options)
     }
 }

@@ -11,7 +11,7 @@ use anyhow::Result;
 use runner::{Backend, Mode, Settings};
 
 use super::course;
-use crate::binaries::{Selection, absolute, profile_for, share_runs_folder};
+use crate::binaries::{Selection, absolute, profile_for, profile_to_repeat, share_runs_folder};
 use crate::cli::choice::PartNames;
 use crate::options::{backend, command, number, typed, warn_unused};
 use crate::parts;
@@ -126,7 +126,7 @@ impl TestArgs {
             |path: &Option<PathBuf>| path.as_ref().map(|path| absolute(path).display().to_string());
 
         let variables = [
-            ("LAB_REPEAT", Some(self.repeat_command())),
+            ("LAB_REPEAT", Some(self.repeat_command(settings))),
             ("LAB_SEED", decimal(self.seed)),
             ("LAB_SEEDS", decimal(self.seeds)),
             ("LAB_BACKEND", self.backend.map(|backend| backend.to_string())),
@@ -146,14 +146,15 @@ impl TestArgs {
 
     /// The command that repeats a failure; see [`Settings::repeat`]. The test process fills in the
     /// placeholders `{test}` and `{seed}`.
-    fn repeat_command(&self) -> String {
-        let parts = self.parts.text();
+    fn repeat_command(&self, settings: &Settings) -> String {
+        let parts = self.parts.text().replace(' ', "");
         let make_target =
             if parts.is_empty() { "test".to_owned() } else { format!("test-{parts}") };
-        let which_run = match self.backend {
-            Some(Backend::Threads) => ("backend", "threads"),
-            _ => ("seed", "{seed}"),
-        };
-        command(&make_target, format!("test {parts}").trim_end(), &[("test", "{test}"), which_run])
+
+        let which_run =
+            if self.is_on_threads(settings) { ("backend", "threads") } else { ("seed", "{seed}") };
+        let mut options = vec![("test", "{test}"), which_run];
+        options.extend(profile_to_repeat(self.profile(settings)).map(|name| ("profile", name)));
+        command(&make_target, format!("test {parts}").trim_end(), &options)
     }
 }

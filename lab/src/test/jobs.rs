@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use labrt::{Mutex, oneshot};
+use runner::{ServerVariables, shell_word};
 
 use super::order::Order;
 use super::output::{Output, Style};
@@ -59,28 +60,36 @@ impl Process {
         Ok(Totals { backtrace, ..output.into_totals(&self.name, status) })
     }
 
-    /// The variables that choose the seeds of this process, as the start of a shell command.
-    fn seed_assignments(&self) -> String {
-        self.command
-            .get_envs()
-            .filter(|(name, _)| *name == "LAB_SEED" || *name == "LAB_SEEDS")
-            .filter_map(|(name, value)| Some(format!("{}={} ", name.display(), value?.display())))
-            .collect()
+    /// Those of these variables that the process gets or inherits, as the start of a shell command.
+    fn assignments(&self, names: &[&str]) -> String {
+        let mut text = String::new();
+        for &name in names {
+            let value = match self.command.get_envs().find(|(given, _)| *given == name) {
+                Some((_, value)) => value.map(ToOwned::to_owned),
+                None => std::env::var_os(name),
+            };
+            if let Some(value) = value {
+                text += &format!("{name}={} ", shell_word(&value.to_string_lossy()));
+            }
+        }
+        text
     }
 
     /// A shell command with which the user can see where these tests loop or crash.
     fn backtrace_command(&self, stuck: &Stuck<'_>) -> String {
         let seeds = match stuck.seed {
             Some(seed) => format!("LAB_SEED={seed} "),
-            None => self.seed_assignments(),
+            None => self.assignments(&["LAB_SEED", "LAB_SEEDS"]),
         };
+        let settings = self.assignments(&["LAB_BACKEND", "LAB_SCHEDULE"]);
+
         let paths = self.tests.iter().map(String::as_str);
         let stuck_paths: Vec<&str> =
             paths.filter(|path| stuck.tests.contains(&test_name(path))).collect();
 
-        // The path goes between single quotes, so its own quotes must be escaped for the shell.
-        let program = self.command.get_program().to_string_lossy().replace('\'', r"'\''");
-        format!("{seeds}{DEBUGGER} '{program}' --exact {}", stuck_paths.join(" "))
+        let program = shell_word(&self.command.get_program().to_string_lossy());
+        let arguments = format!("--include-ignored --exact {}", stuck_paths.join(" "));
+        format!("{seeds}{settings}{}{DEBUGGER} {program} {arguments}", ServerVariables::from_env())
     }
 }
 

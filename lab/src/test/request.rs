@@ -177,9 +177,12 @@ impl Request {
         self.args.is_on_threads(&self.settings)
     }
 
+    pub(super) fn chosen_seed(&self) -> Option<u64> {
+        self.args.seed.or(self.settings.seed)
+    }
+
     pub(super) fn uses_only_default_seeds(&self) -> bool {
-        let chosen_seed = self.args.seed.or(self.settings.seed);
-        self.runs_each_test_once() && chosen_seed.is_none() && !self.is_on_threads()
+        self.runs_each_test_once() && self.chosen_seed().is_none() && !self.is_on_threads()
     }
 
     /// Whether so much is tested that each crate should get only one line.

@@ -121,7 +121,7 @@ impl Totals {
             Some(Failure { test, runs }) => (test, runs.seeds.first().copied()),
             None => (self.last_passed.as_ref()?, None),
         };
-        Some(LastRun::new(args.parts.text(), test, seed.or(args.seed)))
+        Some(LastRun::new(args.parts.text(), test, seed))
     }
 
     /// Prints the closing lines, which say what to do next.

@@ -47,6 +47,15 @@ fn a_hunt_starts_with_the_failures_that_are_known() {
     assert_result(&hunt(&file, first, Code::Fixed), PASS, "fixed: panics seed ");
     assert_result(&hunt(&file, first, Code::Buggy), FAIL, "REGRESSION since ");
 
+    // With other variables a seed gives another run, so its pass proves no fix.
+    fs::write(&file, found.replace(r#""seed":"#, r#""variables":{"LAB_DISK":"files"},"seed":"#))
+        .unwrap();
+    assert_result(
+        &hunt(&file, first, Code::Fixed),
+        PASS,
+        "still open: LAB_DISK=files panics seed ",
+    );
+
     // A damaged file is reported, and not overwritten.
     fs::write(&file, "{}\n").unwrap();
     assert_result(&hunt(&file, first, Code::Buggy), ERROR, "seeds.jsonl:1: no failure");

@@ -22,10 +22,12 @@ mod parts;
 mod play;
 #[cfg(unix)]
 mod profiles;
+mod repeat;
 mod replay;
 mod same_cause;
 mod seed_slices;
 mod service;
+mod shapes;
 mod sweep;
 mod two_crates;
 mod usage_errors;

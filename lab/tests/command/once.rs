@@ -164,7 +164,7 @@ fn a_loop_or_an_overflow_leads_to_a_debugger() {
         let advice = "see where the code loops or crashes: ";
         let command = text.lines().find_map(|line| line.strip_prefix(advice)).expect(&text);
         assert!(command.starts_with(&format!("LAB_SEED={seed} ")), "{text}");
-        assert!(command.ends_with(&format!("' --exact misbehaving::{name}")), "{text}");
+        assert!(command.ends_with(&format!(" --exact misbehaving::{name}")), "{text}");
         assert!(!text.contains("make log"), "{text}");
     }
 }

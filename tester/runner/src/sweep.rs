@@ -13,6 +13,7 @@ use labrt::{Condvar, Mutex};
 
 use crate::cause::{Cause, Failed, Specificity, some_of};
 use crate::clock::Stopwatch;
+use crate::commands::repeat_command;
 use crate::evidence::{cause, specificity};
 use crate::judgement::Judgement;
 use crate::outcome::Outcome;
@@ -201,7 +202,7 @@ fn group_by_cause(case: Case<'_>, failures: &BTreeMap<u64, FailureSummary>) -> V
         }
 
         let report = vec![format!("FAIL {name} ({unit} {seed}): {}", failure.line)];
-        let repeat = report::repeat_command(case.test, case.settings, &seed.to_string());
+        let repeat = repeat_command(case.test, case.settings, &seed.to_string());
         let group = Failed::new(failure.cause.clone(), vec![seed], report, repeat);
         groups.push(Failed { specificity: failure.specificity, ..group });
     }

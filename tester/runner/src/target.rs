@@ -1,4 +1,4 @@
-//! Cargo's target directory, in which runs write their files, and the commands that reports
+//! Cargo's target directory, in which runs write their files, and the programs that reports
 //! suggest. Both depend on where a test runs: in this workspace, in a handout or in a user's crate.
 
 use std::path::{Path, PathBuf};
@@ -56,28 +56,32 @@ pub fn lab_program() -> &'static str {
     if exists_in_ancestors("lab/Cargo.toml") { "cargo lab" } else { "lab" }
 }
 
-/// Whether the Makefile with the commands of the labs is here. Handouts have none.
+/// How the user starts make, if one of our Makefiles has started this process.
+///
+/// The rules of a handout say so in `LAB_MAKE`, because its Makefile may also be a student's own,
+/// which would not understand our variables.
+#[must_use]
+pub fn make_program() -> Option<String> {
+    if let Some(program) = std::env::var("LAB_MAKE").ok().filter(|program| !program.is_empty()) {
+        return Some(program);
+    }
+    (std::env::var_os("MAKELEVEL").is_some() && has_makefile()).then(|| "make".to_owned())
+}
+
+/// Whether this is the full workspace, whose Makefile has all commands of the labs. A handout or a
+/// service in one of its directories is a workspace of its own.
 #[must_use]
 pub fn has_makefile() -> bool {
+    let here = std::env::current_dir().unwrap_or_default();
+    let workspace = here.ancestors().find(|folder| folder.join("Cargo.lock").is_file());
     // Any project may have a Makefile, so look for a file that only the full workspace has.
-    exists_in_ancestors("grading/staff/Cargo.toml")
+    workspace.is_some_and(|root| root.join("grading/staff/Cargo.toml").is_file())
 }
 
 /// Whether this relative path names a file in the current directory or in one of its parents.
 fn exists_in_ancestors(file: &str) -> bool {
     let here = std::env::current_dir().unwrap_or_default();
     here.ancestors().any(|folder| folder.join(file).is_file())
-}
-
-/// The command that repeats a run with the input in this file.
-#[must_use]
-pub fn replay_command(input: &Path) -> String {
-    let path = input.display();
-    if has_makefile() {
-        format!("make replay SCHEDULE={path}")
-    } else {
-        format!("{} replay --schedule {path}", lab_program())
-    }
 }
 
 #[cfg(test)]

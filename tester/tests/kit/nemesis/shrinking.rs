@@ -54,7 +54,7 @@ fn fail_and_shrink() -> String {
 
     let line = judgement.text.lines().find_map(|line| line.strip_prefix("  schedule: ")).unwrap();
     let (path, command) = line.split_once(" (").unwrap();
-    assert_eq!(command, format!("make replay SCHEDULE={path})"));
+    assert_eq!(command, format!("make replay SCHEDULE={})", runner::shell_word(path)));
     path.to_owned()
 }
 
@@ -77,7 +77,9 @@ fn assert_replay_fails(path: &str) {
     let small_sizes = ["1 clients, 1 operations", "1 clients with 1 operations"];
     assert!(small_sizes.iter().any(|size| report.contains(size)), "{report}");
     let last_line = report.lines().last().unwrap();
-    assert_eq!(last_line, format!("repeat with: make replay SCHEDULE={path}"));
+    let seed = read_schedule(path).seed;
+    let variables = format!("LAB_SCHEDULE={} LAB_SEED={seed}", runner::shell_word(path));
+    assert_eq!(last_line, format!("repeat with: {variables} cargo test -p tester scheduled"));
 }
 
 /// The file names its test, so any other test must get the usual schedule of its seed, which is 1.
