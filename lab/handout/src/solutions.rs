@@ -18,6 +18,16 @@ use crate::tree::write_tree_except;
 /// The folder of the model solutions, relative to the repository.
 pub const FOLDER: &str = "solutions";
 
+/// The Makefile of `target/solutions`.
+const MAKEFILE: &str = "\
+include lab/commands.mk
+
+# Reports name this directory, because in the project their commands would test the libraries.
+LAB_MAKE = make -s -C $(call quote,$(CURDIR))
+# The project's crates have the same names, and must not share a build with these.
+unexport CARGO_TARGET_DIR
+";
+
 /// The source files of the model solutions, by their paths in a handout.
 pub fn files(root: &Path) -> Result<BTreeMap<PathBuf, File>> {
     let mut files = BTreeMap::new();
@@ -59,7 +69,10 @@ pub fn in_handout(root: &Path) -> Result<BTreeMap<PathBuf, File>> {
 /// folder and unchanged files are left alone, so that cargo recompiles only what has changed.
 pub fn write() -> Result<()> {
     let root = crate::root()?;
-    write_linked(&root, in_handout(&root)?)
+    let mut files = in_handout(&root)?;
+    let makefile = files.get_mut(Path::new("Makefile")).context("the handout has no Makefile")?;
+    makefile.bytes = MAKEFILE.into();
+    write_linked(&root, files)
 }
 
 /// Writes `files` to `target/solutions`. On Unix, those from [`FOLDER`] become links.

@@ -92,6 +92,26 @@ fn variables_become_options() {
     }
 }
 
+#[test]
+fn the_commands_of_a_handout_do_the_same_as_ours() {
+    let exported = [("SEED", "3"), ("PROFILE", "production")];
+    for arguments in [
+        "test-4c",
+        "test-4b test-4c SEED=17 SEEDS=20 TEST=it's;␣exit",
+        "test 3a kv3b BACKEND=threads",
+        "log NODES=S0,S2",
+        "replay LAB=4c TEST=speed_4c EXPECT=0",
+        "sweep 4c",
+        "hunt LAB=4c MINUTES=1",
+        "determinism",
+        "play LAB=4",
+    ] {
+        let Some(ours) = make(arguments, &exported) else { return };
+        let in_handout = format!("-f lab/handout/data/make/commands.mk {arguments}");
+        assert_eq!(make(&in_handout, &exported), Some(clean_run(&ours.printed)), "{arguments}");
+    }
+}
+
 /// A dry run of `lab` itself, with `SEED=5` in its environment.
 fn lab_with_seed_exported(arguments: &str) -> Outcome {
     let mut lab = from_make(&arguments.split(' ').collect::<Vec<_>>());

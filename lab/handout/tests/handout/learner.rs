@@ -62,6 +62,13 @@ impl Repository {
         self.git(&arguments)
     }
 
+    /// The commands that `make` would run.
+    fn dry_make(&self, arguments: &[&str]) -> String {
+        let mut make = Command::new("make");
+        make.env_remove("MAKEFLAGS").current_dir(&self.folder);
+        run(make.arg("--dry-run").args(arguments))
+    }
+
     fn has(&self, file: &str) -> bool {
         self.folder.join(file).exists()
     }
@@ -143,6 +150,7 @@ fn a_handout_takes_corrections() {
     assert_eq!(repo.read("raft/src/raft.rs"), "// mine");
     assert_eq!(repo.read("syllabus.md"), "ours");
     assert!(!repo.has("old.png") && repo.has("clippy.toml"));
+    assert!(repo.has("Makefile") && !repo.has("GNUmakefile"));
     assert_eq!(repo.git(&["status", "--short"]), "");
 
     // The patch for learners without a clone applies, although a file in it is binary.
@@ -155,6 +163,63 @@ fn a_handout_takes_corrections() {
     let other = repo.handout("--update", &["--labs", "2", "--solved", "2"]).output().unwrap();
     assert!(String::from_utf8_lossy(&other.stderr).contains("the same --track"), "{other:?}");
     repo.remove();
+}
+
+/// Handouts used to have no Makefile. An update brings the make commands to all learners, including
+/// those who have written a Makefile that the staff cannot see.
+#[test]
+#[ignore = "endurance"]
+fn a_correction_adds_the_make_commands_and_keeps_every_makefile() {
+    const OWN_RULES: &str = "all: test-3a\ntest-3a: ; echo mine\n";
+    if Command::new("make").arg("--version").output().is_err() {
+        return println!("SKIPPED: make is not installed");
+    }
+    let assert_forwards = |repo: &Repository| {
+        let command = repo.dry_make(&["test-4c", "SEED=17"]);
+        assert!(
+            command.contains("cargo lab test 4c") && command.contains("'SEED=17'"),
+            "{command}"
+        );
+    };
+
+    // Imitate such a handout.
+    let staff = Repository::new("without-makefile");
+    let options = ["--labs", "4"];
+    staff.generate(&options);
+    assert_forwards(&staff);
+    staff.git(&["rm", "--quiet", "Makefile", "lab/commands.mk"]);
+    staff.commit_all(&LEARNER, &["--amend"]);
+
+    // Two learners write a Makefile, and one of them commits it.
+    let [pulling, patching] = ["pulling", "patching"].map(Repository::new);
+    for learner in [&pulling, &patching] {
+        staff.git(&["clone", "--quiet", ".", learner.folder.to_str().unwrap()]);
+        learner.write("Makefile", OWN_RULES);
+    }
+    pulling.commit_all(&LEARNER, &[]);
+
+    // The staff have one too. The update takes each of the documented ways.
+    staff.write("Makefile", OWN_RULES);
+    let printed = staff.update(&options);
+    pulling.git(&[&LEARNER[..], &["pull", "--no-rebase", "--no-edit"]].concat());
+    patching.write("correction.patch", &staff.suggested_patch(&printed));
+    patching.git(&["apply", "correction.patch"]);
+
+    for repo in [staff, pulling, patching] {
+        assert_eq!(repo.read("Makefile"), OWN_RULES);
+        for goals in [&[][..], &["test-3a"]] {
+            let commands = repo.dry_make(goals);
+            assert!(
+                commands.contains("echo mine") && !commands.contains("cargo lab"),
+                "{commands}"
+            );
+        }
+        assert_forwards(&repo);
+
+        fs::remove_file(repo.folder.join("Makefile")).unwrap();
+        assert_forwards(&repo);
+        repo.remove();
+    }
 }
 
 /// An update can add the optional lab `kv3`. It must then declare that lab's module in

@@ -88,7 +88,23 @@ fn names_something_missing(plan: &Plan, quoted: &str) -> bool {
         let learner_may_create_it = plan.is_editable(Path::new(quoted));
         return is_single_path && !has_path(plan, quoted) && !learner_may_create_it;
     }
-    quoted.starts_with("make ") || quoted.starts_with("cargo handout")
+    if let Some(arguments) = quoted.strip_prefix("make ") {
+        let mut goals = arguments.split_whitespace().filter(|word| !word.contains('='));
+        return !goals.all(|goal| can_make(plan, goal));
+    }
+    quoted.starts_with("cargo handout")
+}
+
+/// Whether the handout has a rule for this goal, or the tests of the part that it names.
+fn can_make(plan: &Plan, goal: &str) -> bool {
+    if let Some(part) = goal.strip_prefix("test-") {
+        let Ok(parts) = names(&root().unwrap(), part) else { return false };
+        let signature = format!("_{}()", parts[0]);
+        return texts(plan, "rs").any(|(_, source)| source.contains(&signature));
+    }
+    let rules = plan.files[Path::new("lab/commands.mk")].text().lines();
+    let mut targets = rules.filter_map(|line| line.split_once(": ;"));
+    targets.any(|(names, _)| names.split(' ').any(|name| name == goal))
 }
 
 #[test]
@@ -96,7 +112,8 @@ fn documents_name_no_command_and_no_file_that_the_handout_lacks() {
     for (track, plan) in plans() {
         let mut missing = BTreeSet::new();
         for (path, page) in texts(&plan, "md") {
-            for quoted in enclosed(page, '`', '`') {
+            let after_prompts = page.lines().filter_map(|line| line.strip_prefix("$ "));
+            for quoted in enclosed(page, '`', '`').chain(after_prompts) {
                 if names_something_missing(&plan, quoted) {
                     missing.insert((path, quoted));
                 }

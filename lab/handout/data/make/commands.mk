@@ -1,0 +1,43 @@
+# The make commands of a handout. Each starts `cargo lab`, which reads and checks its options.
+
+define HELP
+Test; each command takes SEED=n, SEEDS=n, BACKEND=threads and TEST=name
+  make test-PART     one of the parts in README.md, as in make test-4c
+  make test          all crates
+Track down a failure (docs/testing/read-a-failure.md)
+  make log           print the last run, with one column for each server
+  make replay        LAB=4c TEST=name SEED=n: repeat one run, and save its timeline
+  make sweep         LAB=4c SEEDS=1000: run many seeds, and group the failures by cause
+  make hunt          LAB=4c MINUTES=10: run known failures again, then new seeds
+  make determinism   LAB=4c: check that a seed always gives the same run
+  make play          LAB=4c: crash your servers with the mouse, in a browser
+cargo lab --help lists the other commands.
+endef
+
+commands := test log replay sweep hunt determinism play
+# `make sweep 4c` means `make sweep LAB=4c`. Other words may be rules of your own.
+part-names := $(if $(filter $(commands),$(MAKECMDGOALS)),\
+  $(filter 1% 2% 3% 4% 5% kv3% nemesis $(subst /Cargo.toml,,$(wildcard */Cargo.toml)),$(MAKECMDGOALS)))
+
+# $(options) hands over the command line, such as SEEDS=20 (lab/arguments).
+typed-names := $(foreach .name,$(.VARIABLES),$(if $(filter command,$(origin $(.name))),$(.name)))
+quote = '$(subst ','\'',$1)'
+options = --make $@ '$(MAKECMDGOALS)' $(part-names) \
+  $(foreach .name,$(typed-names),$(call quote,$(.name)=$($(.name))))
+# Other programs export PROFILE too, so a value from the environment must name a profile of ours.
+ifeq ($(origin PROFILE),environment)
+in-manifest := $(shell grep -F "[profile.$$PROFILE]" Cargo.toml)
+PROFILE := $(if $(in-manifest),$(PROFILE),$(filter release pgo,$(PROFILE)))
+endif
+# The commands that reports suggest begin with this.
+LAB_MAKE = make
+cargo-lab = LAB_MAKE=$(call quote,$(LAB_MAKE)) cargo lab
+
+# A pattern rule cannot be phony, so `test-%` depends on `always`.
+.PHONY: help $(commands) $(part-names) test-endurance always
+help: ; @:$(info $(HELP))
+test-%: always ; @$(cargo-lab) test $* $(options)
+test-endurance: ; @$(cargo-lab) test --endurance $(options)
+determinism: ; @$(cargo-lab) $@ LAB=3a-4c SEEDS=3 $(options)
+test log replay sweep hunt play: ; @$(cargo-lab) $@ $(options)
+$(part-names): ; @:
