@@ -38,6 +38,7 @@ pub(crate) fn overloaded(network: Network, execution: Execution) -> Environment 
     const WORK_IN_TIMEOUTS: Range<f64> = 2.0..6.0;
     const MIN_CLIENTS: f64 = 8.0;
     const DEADLINE_FACTOR: Range<f64> = 1.0..4.0;
+    const MIN_SHARE_WITH_COSTLY_REQUESTS: f64 = 0.5;
 
     let mut environment = slow_hardware(network, execution);
     let calls_per_timeout = environment.capacity() * environment.timeout.as_secs_f64();
@@ -45,6 +46,11 @@ pub(crate) fn overloaded(network: Network, execution: Execution) -> Environment 
     environment.clients = clients.max(MIN_CLIENTS) as usize;
     environment.deadline = environment.shortest_deadline().mul_f64(log_uniform(DEADLINE_FACTOR));
     environment.upset = burst_or_failover(environment.timeout, calls_per_timeout);
+
+    // The manual promises less if a single request takes more than a fifth of the timeout.
+    if environment.highest_cost() > environment.timeout / 5 {
+        environment.min_share = MIN_SHARE_WITH_COSTLY_REQUESTS;
+    }
     environment
 }
 

@@ -91,6 +91,8 @@ pub(crate) struct Environment {
     pub(crate) timeout: Duration,
     /// The measurement lasts at least as long as so many of the heaviest requests.
     pub(crate) measured_requests: u32,
+    /// The share of what it could do that the service must do, unless its load is light.
+    pub(crate) min_share: f64,
 }
 
 impl Environment {
@@ -114,6 +116,7 @@ impl Environment {
             upset: Upset::Burst(0),
             timeout: SECOND,
             measured_requests: 25,
+            min_share: 0.7,
         }
     }
 

@@ -87,7 +87,9 @@ fn reads_are_not_refused_while_the_machine_is_idle() {
         environment.reads = ReadIndex;
         environment.clients = 51;
         environment.deadline = ms(13_500);
-        environment.upset = Upset::Failover(ms(5200));
+        // The bug is one of the steady state. After a failover, the result would depend on the new
+        // leader's backlog instead (docs/services/overload.md, "Limits").
+        environment.measured_requests = 100;
     });
     lab_test!(options(), body);
 }

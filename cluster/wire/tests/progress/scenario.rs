@@ -28,10 +28,7 @@ use crate::workload::Request;
 /// The load in the calm phase, as a share of the capacity.
 const CALM_LOAD: f64 = 0.2;
 
-/// The least [`Performance::served_share`] that passes.
-const MIN_SHARE: f64 = 0.7;
-
-/// Up to this load, a service must reach [`MIN_SHARE_AT_LIGHT_LOAD`] instead.
+/// Up to this load, a service must reach [`MIN_SHARE_AT_LIGHT_LOAD`].
 const LIGHT_LOAD: f64 = 0.5;
 const MIN_SHARE_AT_LIGHT_LOAD: f64 = 0.9;
 
@@ -229,8 +226,12 @@ fn report_and_check<S: Service>(load: &Load<S>, performance: Performance, calm_a
         recovery_time(environment).as_secs_f64(),
     );
 
-    let min_share = if environment.load > LIGHT_LOAD { MIN_SHARE } else { MIN_SHARE_AT_LIGHT_LOAD };
-    assert!(served_share >= min_share, "the service does {served_share:.2} of what it could do");
+    let min_share =
+        if environment.load > LIGHT_LOAD { environment.min_share } else { MIN_SHARE_AT_LIGHT_LOAD };
+    assert!(
+        served_share >= min_share,
+        "the service does {served_share:.2} of what it could do, but must do {min_share}"
+    );
     assert!(lost == 0, "{lost} calls got no answer after the load had fallen");
     assert!(copies < MAX_COPIES_PER_ENTRY, "the followers were sent each entry {copies:.1} times");
 }
