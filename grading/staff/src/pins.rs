@@ -4,6 +4,7 @@
 //! methods of raft-core. So a private rename can break them although the workspace compiles. This
 //! check reports that in seconds, and names the entry to correct. It only checks libraries, and
 //! runs no test. The generator of mutants quotes paths and statements, so it is checked too.
+//! Handouts are also searched for leaks, because any new line may happen to be one of a solution.
 //!
 //! A handout can also be broken without any bug or solution in it, because it replaces some of our
 //! files by others. So after an error, the tree is checked once more without them, and they are
@@ -19,6 +20,7 @@ use handout::{File, Track};
 
 use crate::gallery::mutants::{Code, GENERATOR, insert_mutants};
 use crate::gallery::{Bug, Raft, solved_plan};
+use crate::handouts::check_texts;
 use crate::solutions::{self, Solution};
 use compiler::{CompileError, packages_of, type_check};
 
@@ -40,6 +42,7 @@ pub fn check() -> Result<bool> {
         }
     };
 
+    report(check_texts(&root, &Track::ALL));
     report(check_bugs(&root, Raft::Own));
     report(check_bugs(&root, Raft::Course));
     report(check_mutants(&root));

@@ -39,7 +39,8 @@ use crate::solutions::{self, Solution};
 use building::{Build, build, build_tests, built_twice, cargo_config};
 use part::{check_tests, is_classic};
 use runs::check_passing;
-use text::{check_texts, unsolved};
+pub use text::check_texts;
+use text::unsolved;
 
 /// How many problems of one kind are shown if several parts are checked. The rest are only counted.
 const MAX_SHOWN_PROBLEMS: usize = 20;
