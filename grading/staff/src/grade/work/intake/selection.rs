@@ -91,6 +91,10 @@ fn classify(name: &str, entry: &Entry, handout: &Plan) -> FileKind {
     if name == "Cargo.lock" {
         return FileKind::Given;
     }
+    // `cargo handout --update` adds this file to the handouts that came without a Makefile.
+    if name == "GNUmakefile" {
+        return FileKind::Given;
+    }
     match original {
         Some(original) if has_same_lines(entry, &original.bytes) => FileKind::Given,
         Some(_) => FileKind::ChangedGiven,
