@@ -15,9 +15,10 @@ cargo lab --help lists the other commands.
 endef
 
 commands := test log replay sweep hunt determinism play
+crates := $(subst /Cargo.toml,,$(wildcard */Cargo.toml))
 # `make sweep 4c` means `make sweep LAB=4c`. Other words may be rules of your own.
 part-names := $(if $(filter $(commands),$(MAKECMDGOALS)),\
-  $(filter 1% 2% 3% 4% 5% kv3% nemesis $(subst /Cargo.toml,,$(wildcard */Cargo.toml)),$(MAKECMDGOALS)))
+  $(filter 1% 2% 3% 4% 5% kv3% nemesis $(crates),$(MAKECMDGOALS)))
 
 # $(options) hands over the command line, such as SEEDS=20 (lab/arguments).
 typed-names := $(foreach .name,$(.VARIABLES),$(if $(filter command,$(origin $(.name))),$(.name)))
