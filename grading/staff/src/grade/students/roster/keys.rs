@@ -34,7 +34,7 @@ pub(super) fn name_after_repositories(people: &mut [Person]) {
     }
 }
 
-/// Drops repeated rows and numbers namesakes. Fails if two students cannot be told apart.
+/// Merges repeated rows and numbers namesakes. Fails if two students cannot be told apart.
 pub(super) fn make_keys_unique(people: Vec<Person>) -> Result<Vec<Person>> {
     let mut unique: Vec<Person> = Vec::new();
     let mut position_by_key: BTreeMap<String, usize> = BTreeMap::new();
@@ -44,6 +44,7 @@ pub(super) fn make_keys_unique(people: Vec<Person>) -> Result<Vec<Person>> {
             if person.is_namesake_of(other) {
                 person.key += &format!("_{}", person.submission);
             } else if person.repeats(other) {
+                unique[position].merge(person);
                 continue;
             } else {
                 bail!(
@@ -56,10 +57,12 @@ pub(super) fn make_keys_unique(people: Vec<Person>) -> Result<Vec<Person>> {
             }
         }
 
-        let key = normalise_id(&person.key);
-        person.ids.push(key.clone());
-        position_by_key.entry(key).or_insert(unique.len());
+        position_by_key.entry(normalise_id(&person.key)).or_insert(unique.len());
         unique.push(person);
+    }
+
+    for person in &mut unique {
+        person.ids.push(normalise_id(&person.key));
     }
     Ok(unique)
 }
@@ -75,15 +78,34 @@ impl Person {
         self.has_only_a_name() && self.submission != earlier.submission
     }
 
-    /// Whether this row lists an earlier student again. An equal name alone does not show that.
-    ///
-    /// The ids of `earlier` already end with its key, so in practice only an identical row counts.
-    /// `Ada,ab,Section 2` after `Ada,ab,Section 1` is reported as a conflict.
+    /// Whether this row lists an earlier student again, as for a second section. An equal name alone
+    /// does not show that. The staff may have added an alias or a repository to only one row.
     fn repeats(&self, earlier: &Person) -> bool {
+        let agree = |one: &str, other: &str| one == other || one.is_empty() || other.is_empty();
         let has_same_identity = !self.has_only_a_name()
-            && self.ids == earlier.ids
-            && self.repository == earlier.repository
-            && self.name == earlier.name;
+            && !earlier.has_only_a_name()
+            && self.name == earlier.name
+            && (self.has_ids_of(earlier) || earlier.has_ids_of(self))
+            && agree(&self.repository, &earlier.repository)
+            && self.submission == earlier.submission;
         has_same_identity || self.cells == earlier.cells
+    }
+
+    fn has_ids_of(&self, other: &Person) -> bool {
+        other.ids.iter().all(|id| self.ids.contains(id))
+    }
+
+    /// Adds what only a later row of the same student has.
+    fn merge(&mut self, later: Person) {
+        self.ids.extend(later.ids);
+        self.spellings.extend(later.spellings);
+        if self.repository.is_empty() {
+            self.repository = later.repository;
+        }
+        for (cell, later_cell) in self.cells.iter_mut().zip(later.cells) {
+            if cell.is_empty() {
+                *cell = later_cell;
+            }
+        }
     }
 }

@@ -204,6 +204,14 @@ mod tests {
     }
 
     #[test]
+    fn a_student_may_be_in_several_sections() {
+        let text = "name,login,section,alias\nAda,ab,1,\nEve,ea,1,\nAda,ab,2,lovelace\nAda,AB,3,\n";
+        let roster = Roster::parse(text).unwrap();
+        assert_eq!(roster.people.len(), 2);
+        assert_eq!(["Ada", "lovelace"].map(|name| keys(&roster, name)), ["ab", "ab"]);
+    }
+
+    #[test]
     fn no_student_is_taken_for_a_comment_or_a_sum() {
         let roster =
             Roster::parse("id,name\n# by section\n#1,Al Ng\n2.0,Sum Wong\n2,Total").unwrap();
@@ -226,6 +234,7 @@ mod tests {
             ("Ada Byron\nEve Adams\n", "no header"),
             ("name,login\n", "no students"),
             ("name,login\nAda,a\nAl,A\n", "lines 2 and 3"),
+            ("name,login,id\nWei Li,wl,1\nWei Li,wl,2\n", "lines 2 and 3"),
             ("name,room\nWei Li,1\nWei Li,2\n", "lines 2 and 3"),
             ("name,id\nAda,1.23E+11\n", "line 2: a spreadsheet has rounded"),
         ] {
