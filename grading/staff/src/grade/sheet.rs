@@ -65,7 +65,7 @@ impl Sheet {
         let Some(Header { separator, position, .. }) = find_header(text, is_column)? else {
             return Ok(None);
         };
-        let mut rows = read_rows(text, separator)?.split_off(position);
+        let mut rows = read_rows(text, separator, usize::MAX)?.split_off(position);
         let header = rows.remove(0).cells;
         // Concatenated exports repeat their header.
         rows.retain(|row| row.cells != header && !is_comment(&row.cells));
@@ -114,7 +114,7 @@ impl Header {
 fn find_header(text: &str, is_column: impl Fn(&str) -> bool) -> Result<Option<Header>> {
     let mut best = None;
     for separator in [b',', b';', b'\t', b'|'] {
-        for (position, row) in read_rows(text, separator)?.iter().enumerate().take(MAX_TITLE_ROWS) {
+        for (position, row) in read_rows(text, separator, MAX_TITLE_ROWS)?.iter().enumerate() {
             let known_cells = row.cells.iter().filter(|cell| is_column(cell)).count();
             let filled_cells = row.cells.iter().filter(|cell| !cell.is_empty()).count();
             let header = Header { separator, position, known_cells, filled_cells };
@@ -132,8 +132,8 @@ fn is_comment(cells: &[String]) -> bool {
     cells[0].starts_with(if has_one_cell { "#" } else { "# " })
 }
 
-/// Splits a text into rows, and leaves out the empty ones.
-fn read_rows(text: &str, separator: u8) -> Result<Vec<Row>> {
+/// Splits a text into at most `max_rows` rows, and leaves out the empty ones.
+fn read_rows(text: &str, separator: u8, max_rows: usize) -> Result<Vec<Row>> {
     let mut builder = csv::ReaderBuilder::new();
     builder.delimiter(separator).has_headers(false).flexible(true);
 
@@ -149,6 +149,9 @@ fn read_rows(text: &str, separator: u8) -> Result<Vec<Row>> {
         let cells: Vec<String> = record.iter().map(without_text_marks).collect();
         if cells.iter().any(|cell| !cell.is_empty()) {
             rows.push(Row { line, cells });
+        }
+        if rows.len() == max_rows {
+            break;
         }
     }
     Ok(rows)
@@ -193,7 +196,7 @@ pub fn decimal(points: Option<f64>) -> String {
 
 /// Whether a cell that begins with this character is a formula. The full-width forms count too.
 fn begins_formula(first: char) -> bool {
-    "=+-@＝＋－＠".contains(first)
+    matches!(first, '=' | '+' | '-' | '@' | '＝' | '＋' | '－' | '＠')
 }
 
 /// Escapes a cell so that no spreadsheet evaluates it as a formula. A spreadsheet that expects
@@ -212,7 +215,7 @@ pub fn escape_formulas(text: &str) -> String {
         }
         // Spreadsheets skip spaces and quotation marks before they look for a formula.
         let is_padding = c.is_whitespace() || c == '"';
-        at_cell_start = ";\t\r\n".contains(c) || (at_cell_start && is_padding);
+        at_cell_start = matches!(c, ';' | '\t' | '\r' | '\n') || (at_cell_start && is_padding);
         escaped.push(if c.is_control() && c != '\n' { ' ' } else { c });
     }
     escaped

@@ -20,6 +20,8 @@ pub struct Class<'a> {
     pub members: Vec<Member>,
     /// Maps each key to the positions of the members that have it, in ascending order.
     index: BTreeMap<Key, Vec<usize>>,
+    /// The names of each team's members.
+    teams: BTreeMap<String, Vec<String>>,
 }
 
 /// A student or a team. The team `red` of Ada and Eve gives three members of the class: `red`,
@@ -72,7 +74,7 @@ enum Key {
 
 impl<'a> Class<'a> {
     pub fn new(roster: Option<&'a Roster>) -> Class<'a> {
-        Class { roster, members: Vec::new(), index: BTreeMap::new() }
+        Class { roster, members: Vec::new(), index: BTreeMap::new(), teams: BTreeMap::new() }
     }
 
     fn push(&mut self, member: Member) {
@@ -120,7 +122,16 @@ impl<'a> Class<'a> {
         }
         for member in members {
             self.add_student(member, name, origin);
+            let known = self.teams.entry(name.to_owned()).or_default();
+            if !known.contains(member) {
+                known.push(member.clone());
+            }
         }
+    }
+
+    /// The members of a team; empty for any other name.
+    pub fn members_of(&self, team: &str) -> &[String] {
+        self.teams.get(team).map_or(&[], Vec::as_slice)
     }
 
     fn add_student(&mut self, name: &str, graded_as: &str, origin: Origin) {
@@ -172,8 +183,11 @@ impl<'a> Class<'a> {
 
     /// The members that a name matches, by the three rules at the top of this file.
     pub fn lookup_from(&self, name: &str, origin: Origin) -> Matches<'_> {
-        let forms = NameForms::new(name, origin);
-        let same_name = self.members_with([Key::Safe(forms.safe.clone())]);
+        if self.members.is_empty() {
+            return Matches { members: Vec::new(), is_guess: true };
+        }
+
+        let same_name = self.members_with([Key::Safe(safe_name(name))]);
         if !same_name.is_empty() {
             return Matches { members: same_name, is_guess: false };
         }
@@ -184,6 +198,7 @@ impl<'a> Class<'a> {
             return Matches { members: same_person, is_guess: false };
         }
 
+        let forms = NameForms::new(name, origin);
         let mut similar = self.members_with(forms.keys());
         similar.retain(|member| member.forms.resembles(&forms));
         if !people.is_empty() {

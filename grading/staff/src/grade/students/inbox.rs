@@ -259,12 +259,7 @@ fn team_of(upload: &Upload, teams: &Class) -> Option<Owner> {
     let author = matches.unique()?;
     let team = &author.graded_as;
 
-    let members = teams
-        .members
-        .iter()
-        .filter(|member| member.graded_as == *team && !member.is_team)
-        .map(|member| member.name.clone())
-        .collect();
+    let members = teams.members_of(team).to_vec();
     let guess = matches.is_guess.then(|| {
         format!(
             "{} is assumed to be {} of the team {team} in the term file.",

@@ -197,6 +197,12 @@ impl RepositoryPath<'_> {
 
 /// The letters and digits of a name, in lower case and without accents.
 pub fn fold(name: &str) -> String {
+    // Normalising is slow, and each table compares every name of the term several times.
+    if name.is_ascii() {
+        let mut folded = name.to_ascii_lowercase();
+        folded.retain(|c| c.is_ascii_alphanumeric());
+        return folded;
+    }
     let letters = name.nfkd().filter(|c| c.is_alphanumeric());
     letters.flat_map(char::to_lowercase).collect()
 }
@@ -205,7 +211,10 @@ pub fn fold(name: &str) -> String {
 /// characters, other systems as one.
 pub fn safe_name(name: &str) -> String {
     let safe = |c: char| if c.is_alphanumeric() || "-_.@+".contains(c) { c } else { '_' };
-    let name: String = name.nfc().map(safe).collect();
+    let is_safe =
+        |byte| matches!(byte, b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'@');
+    let name: String =
+        if name.bytes().all(is_safe) { name.to_owned() } else { name.nfc().map(safe).collect() };
     if name.starts_with('.') { format!("_{name}") } else { name }
 }
 
