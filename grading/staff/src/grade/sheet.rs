@@ -4,6 +4,7 @@
 //! Writing is defensive, because students choose some of the text, and a spreadsheet would evaluate
 //! a cell that looks like a formula.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
@@ -31,17 +32,27 @@ pub struct Row {
     pub cells: Vec<String>,
 }
 
-/// Reads a text file in UTF-8, UTF-16 or, if it is neither, the Windows encoding of Western Europe.
+/// Reads a text file, [decoded](decode) and [normalised](normalise).
 pub fn read_text(path: &Path) -> Result<String> {
+    Ok(normalise(&decode(path)?))
+}
+
+/// Reads a text file in UTF-8, UTF-16 or, if it is neither, the Windows encoding of Western Europe.
+pub fn decode(path: &Path) -> Result<String> {
     let bytes = std::fs::read(path).context("cannot be read")?;
     if bytes.starts_with(XLSX_MAGIC) || bytes.starts_with(XLS_MAGIC) {
         bail!("is a workbook. Save it as CSV");
     }
 
     let (text, ..) = detect_encoding(&bytes).decode(&bytes);
+    Ok(text.into_owned())
+}
+
+/// Ends all lines with LF, and removes invisible characters.
+pub fn normalise(text: &str) -> String {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     // Concatenated files have further byte-order marks, and old programs end a file with Ctrl-Z.
-    Ok(text.replace(['\u{feff}', '\u{200b}', '\u{1a}', '\0'], ""))
+    text.replace(['\u{feff}', '\u{200b}', '\u{1a}', '\0'], "")
 }
 
 /// Without a byte-order mark, UTF-16 shows by the zero byte of its first letter, as in `N\0a\0`.
@@ -89,6 +100,30 @@ impl Sheet {
     }
 }
 
+/// The names of those `columns` in which a cell would change if we read it and wrote it back.
+/// `text` is a file as [`decode`] returns it, and `header` the header that was found in it.
+pub fn altered_columns(
+    text: &str,
+    header: &[String],
+    columns: &[usize],
+) -> Result<BTreeSet<String>> {
+    let mut altered = BTreeSet::new();
+    let found = find_header(text, |cell| header.iter().any(|name| name == cell))?;
+    let Some(Header { separator, .. }) = found else { return Ok(altered) };
+
+    for record in reader(text, separator).records() {
+        let record = record?;
+        for &column in columns {
+            if let Some(cell) = record.get(column)
+                && escape_formulas(&without_text_marks(&normalise(cell))) != cell
+            {
+                altered.insert(header[column].clone());
+            }
+        }
+    }
+    Ok(altered)
+}
+
 /// A row that may be the header, if the text is split at `separator`.
 struct Header {
     separator: u8,
@@ -132,15 +167,17 @@ fn is_comment(cells: &[String]) -> bool {
     cells[0].starts_with(if has_one_cell { "#" } else { "# " })
 }
 
+fn reader(text: &str, separator: u8) -> csv::Reader<&[u8]> {
+    let mut builder = csv::ReaderBuilder::new();
+    builder.delimiter(separator).has_headers(false).flexible(true).from_reader(text.as_bytes())
+}
+
 /// Splits a text into at most `max_rows` rows, and leaves out the empty ones.
 fn read_rows(text: &str, separator: u8, max_rows: usize) -> Result<Vec<Row>> {
-    let mut builder = csv::ReaderBuilder::new();
-    builder.delimiter(separator).has_headers(false).flexible(true);
-
     let mut rows = Vec::new();
     let mut line = 1;
     let mut previous_start = 0;
-    for record in builder.from_reader(text.as_bytes()).records() {
+    for record in reader(text, separator).records() {
         let record = record?;
         let start = start_of(&record, text)?;
         line += text[previous_start..start].matches('\n').count();
@@ -203,7 +240,7 @@ fn begins_formula(first: char) -> bool {
 /// another separator also begins a cell after a semicolon, a tab or a line break.
 pub fn escape_formulas(text: &str) -> String {
     // Moodle writes a dash into empty cells, and wants it back.
-    if text == "-" || text.parse::<f64>().is_ok_and(f64::is_finite) {
+    if text == "-" || (text.starts_with(begins_formula) && parse_number(text).is_some()) {
         return text.to_owned();
     }
 

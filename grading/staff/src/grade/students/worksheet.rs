@@ -38,6 +38,8 @@ pub struct Worksheet {
     pub group: Option<usize>,
     /// Whether grades are the words of a scale instead of points.
     pub has_scale: bool,
+    /// The columns after the grade that Moodle can do without, such as feedback and online text.
+    pub optional: Vec<usize>,
 }
 
 impl Worksheet {
@@ -57,7 +59,8 @@ impl Worksheet {
 
         let group = table.column_named(GROUP_NAMES);
         let has_scale = table.column_named(SCALE_NAMES).is_some();
-        Some(Worksheet { grade, maximum, time, group, has_scale })
+        let optional = grade.map(|grade| table.optional_columns(grade)).unwrap_or_default();
+        Some(Worksheet { grade, maximum, time, group, has_scale, optional })
     }
 }
 
@@ -113,6 +116,16 @@ impl Participants<'_> {
             [submitted, _graded, ..] => Some(submitted),
             _ => None,
         }
+    }
+
+    /// The columns after the grade, except the times of the submission and of the grade. Moodle
+    /// refuses a worksheet without the latter, and writes a dash where it has no time.
+    fn optional_columns(&self, grade: usize) -> Vec<usize> {
+        let is_time = |cell: &str| cell == "-" || (cell.contains(':') && cell.contains("20"));
+        let later = grade + 1..self.header.len();
+        let times: Vec<usize> =
+            later.clone().filter(|&column| self.cells(column).all(is_time)).take(2).collect();
+        later.filter(|column| !times.contains(column)).collect()
     }
 
     /// Whether a column has times such as `9. lokakuuta 2026, 23:59`, or dashes in their place.

@@ -7,7 +7,28 @@
 use super::Gradebook;
 use crate::grade::students::names::fold;
 
+/// The columns that describe a student. Canvas refuses a file with any other before `Section`.
+const STUDENT_COLUMNS: [&str; 9] = [
+    "student",
+    "lastname",
+    "firstname",
+    "id",
+    "sisuserid",
+    "sisloginid",
+    "integrationid",
+    "rootaccount",
+    "section",
+];
+
 impl Gradebook<'_> {
+    /// Those of [`STUDENT_COLUMNS`] that the roster has, up to the column `section`.
+    pub(super) fn canvas_student_columns(&self, section: usize) -> Vec<usize> {
+        let header = &self.roster.header;
+        (0..=section)
+            .filter(|&column| STUDENT_COLUMNS.contains(&fold(&header[column]).as_str()))
+            .collect()
+    }
+
     /// Searches the columns from `first` on. Returns `None` if the gradebook should add a column,
     /// about which Canvas asks during the import.
     pub(super) fn canvas_column(

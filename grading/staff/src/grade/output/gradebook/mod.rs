@@ -29,6 +29,8 @@ const TOLERANCE: f64 = 0.005;
 pub struct Grades {
     /// The points of this assignment; `None` without a grade.
     pub points: Option<f64>,
+    /// What they are out of, which is the maximum of the grade file that was used for them.
+    pub max_points: f64,
     /// The points of the whole term, as the text of a cell.
     pub total: String,
 }
@@ -99,8 +101,9 @@ impl Gradebook<'_> {
 
         let mut rows = self.header_rows(&layout, out_of);
         for (person, grades) in roster.people.iter().zip(self.grades) {
-            let points =
-                grades.points.map(|points| self.importable_points(person, points, out_of, remarks));
+            let points = self
+                .scaled(grades)
+                .map(|points| self.importable_points(person, points, out_of, remarks));
             let content = RowContent {
                 roster_cells: &person.cells,
                 name: &person.key,
@@ -109,10 +112,31 @@ impl Gradebook<'_> {
             };
             rows.push(self.row(&layout, content));
         }
+        remarks.extend(layout.points_column.and_then(|column| self.overwritten_marks(column)));
         Ok(rows)
     }
 
-    /// Scales a student's points and, for Moodle, caps them at the maximum `out_of`.
+    /// A remark on the cells in which points replace something else, such as `EX` for "excused".
+    fn overwritten_marks(&self, column: usize) -> Option<String> {
+        let mut marks = Vec::new();
+        for (person, grades) in self.roster.people.iter().zip(self.grades) {
+            let cell = person.cells[column].as_str();
+            let is_mark = !["", "-"].contains(&cell) && sheet::parse_number(cell).is_none();
+            if is_mark && grades.points.is_some() {
+                marks.push(format!("{} ({cell})", person.key));
+            }
+        }
+
+        (!marks.is_empty()).then(|| {
+            format!(
+                "The gradebook overwrites these entries of the platform with points: {}. To keep \
+                 one, such as EX for an excused student, import a copy without that row.",
+                marks.join(", ")
+            )
+        })
+    }
+
+    /// For Moodle, caps a student's scaled points at the maximum `out_of`.
     fn importable_points(
         &self,
         person: &Person,
@@ -120,7 +144,6 @@ impl Gradebook<'_> {
         out_of: f64,
         remarks: &mut Vec<String>,
     ) -> f64 {
-        let points = self.scaled(points);
         if self.roster.worksheet.is_some() && points > out_of + TOLERANCE {
             remarks.push(format!(
                 "{} has {points:.2} points, but Moodle imports no grade above the maximum, so the \
@@ -132,15 +155,15 @@ impl Gradebook<'_> {
         points
     }
 
-    /// Moodle wants its whole worksheet back, and Canvas the columns up to `Section`. Of any other
+    /// Moodle wants its worksheet back, and Canvas the columns up to `Section`. Of any other
     /// roster, we copy the columns that identify a student.
     fn layout(&self, remarks: &mut Vec<String>) -> Result<Layout<'_>, String> {
         let roster = self.roster;
-        let all_columns = 0..roster.header.len();
         if let Some(worksheet) = &roster.worksheet {
+            let points_column = self.worksheet_column(worksheet)?;
             return Ok(Layout {
-                copied_columns: all_columns.collect(),
-                points_column: Some(self.worksheet_column(worksheet)?),
+                copied_columns: self.returned_columns(points_column),
+                points_column: Some(points_column),
                 maximum: worksheet.maximum.map(|column| &roster.people[0].cells[column]),
             });
         }
@@ -149,10 +172,14 @@ impl Gradebook<'_> {
             let section = roster.column_named(&["section"]).unwrap_or(0);
             let points_column = self.canvas_column(section + 1, remarks)?;
             let maximum = points_column.and_then(|column| roster.points_possible.get(column));
-            return Ok(Layout { copied_columns: (0..=section).collect(), points_column, maximum });
+            return Ok(Layout {
+                copied_columns: self.canvas_student_columns(section),
+                points_column,
+                maximum,
+            });
         }
 
-        let identifying = all_columns.filter(|&column| {
+        let identifying = (0..roster.header.len()).filter(|&column| {
             !matches!(roster.columns[column], None | Some(Column::Repository | Column::Submission))
         });
         Ok(Layout { copied_columns: identifying.collect(), points_column: None, maximum: None })
@@ -198,10 +225,11 @@ impl Gradebook<'_> {
             _ => points.to_owned(),
         };
 
-        // A worksheet is copied whole, so it already has the column for the points.
-        match layout.points_column {
-            Some(column) if self.roster.worksheet.is_some() => row[column] = points,
-            _ => row.push(points),
+        // In a worksheet, the column for the points is among those that are copied.
+        match layout.copied_columns.iter().position(|&column| Some(column) == layout.points_column)
+        {
+            Some(position) => row[position] = points,
+            None => row.push(points),
         }
         row.push(total.to_owned());
         row
@@ -212,10 +240,11 @@ impl Gradebook<'_> {
         self.target.column.as_deref().unwrap_or(self.title)
     }
 
-    /// Converts points to the scale of `--out-of`.
-    fn scaled(&self, points: f64) -> f64 {
-        let out_of = self.target.out_of.filter(|_| self.max_points > 0.0);
-        out_of.map_or(points, |out_of| points * out_of / self.max_points)
+    /// A student's points on the scale of `--out-of`.
+    fn scaled(&self, grades: &Grades) -> Option<f64> {
+        let points = grades.points?;
+        let out_of = self.target.out_of.filter(|_| grades.max_points > 0.0);
+        Some(out_of.map_or(points, |out_of| points * out_of / grades.max_points))
     }
 
     /// The maximum of the points that are written, which must be that of the platform's column.

@@ -7,9 +7,25 @@
 use super::{Evidence, Gradebook, TOLERANCE};
 use crate::grade::sheet;
 use crate::grade::students::names::fold;
+use crate::grade::students::roster::Column;
 use crate::grade::students::worksheet::Worksheet;
 
 impl Gradebook<'_> {
+    /// The columns that go back to Moodle, with the one for the `points`.
+    ///
+    /// Moodle imports feedback too, so escaping `-2 for style` would change what the student reads.
+    /// We leave such a column out instead, and Moodle then keeps what it has.
+    pub(super) fn returned_columns(&self, points: usize) -> Vec<usize> {
+        let roster = self.roster;
+        let is_left_out = |column: usize| {
+            roster.columns[column].is_some_and(Column::is_added_by_staff)
+                || roster.altered_columns.contains(&roster.header[column])
+        };
+        (0..roster.header.len())
+            .filter(|&column| column == points || !is_left_out(column))
+            .collect()
+    }
+
     /// The column for the grades in a worksheet of Moodle, if that belongs to this assignment.
     pub(super) fn worksheet_column(&self, worksheet: &Worksheet) -> Result<usize, String> {
         const DOWNLOAD: &str = "Download this assignment's worksheet and give it as --roster";
@@ -50,7 +66,7 @@ impl Gradebook<'_> {
     /// Whether a column has a grade that an earlier import of our points would not explain.
     fn has_other_grades(&self, column: usize) -> bool {
         self.roster.people.iter().zip(self.grades).any(|(person, grades)| {
-            let ours = grades.points.map(|points| self.scaled(points));
+            let ours = self.scaled(grades);
             let theirs = sheet::parse_number(&person.cells[column]);
             theirs.is_some_and(|theirs| ours.is_none_or(|ours| (ours - theirs).abs() > TOLERANCE))
         })

@@ -150,6 +150,11 @@ impl Lists<'_> {
         Ok(())
     }
 
+    /// What a student's points are out of. They may stem from an earlier grade file.
+    fn max_points_of(&self, row: &Row) -> f64 {
+        row.report().map_or(self.max_points, |report| report.max_points)
+    }
+
     /// The name in the roster; empty if the student is not in it.
     fn full_name(&self, member: &Member) -> &str {
         let person = self.course.roster.as_ref().zip(member.person);

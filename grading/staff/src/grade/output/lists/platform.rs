@@ -13,6 +13,7 @@ use crate::grade::students::roster::{Person, Roster};
 #[derive(Clone, Copy)]
 struct RowWithTotal<'a> {
     row: &'a Row<'a>,
+    max_points: f64,
     total: f64,
 }
 
@@ -29,7 +30,11 @@ impl Lists<'_> {
         let mut by_person = vec![Vec::new(); roster.people.len()];
         for (row, &total) in rows.iter().zip(totals) {
             if let Some(position) = row.member.person {
-                by_person[position].push(RowWithTotal { row, total });
+                by_person[position].push(RowWithTotal {
+                    row,
+                    max_points: self.max_points_of(row),
+                    total,
+                });
             }
         }
 
@@ -69,7 +74,11 @@ impl Lists<'_> {
 /// The grades of a student. If she has several results, the staff has to decide which one counts.
 fn grades_of(person: &Person, results: &[RowWithTotal], remarks: &mut Vec<String>) -> Grades {
     if let [only] = results {
-        return Grades { points: only.row.adjusted.points, total: decimal(Some(only.total)) };
+        return Grades {
+            points: only.row.adjusted.points,
+            max_points: only.max_points,
+            total: decimal(Some(only.total)),
+        };
     }
 
     remarks.push(format!(

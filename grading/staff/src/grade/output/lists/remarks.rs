@@ -18,6 +18,9 @@ use crate::grade::students::roster::Roster;
 /// How many lines of a submission's problems are quoted. A compiler may have printed hundreds.
 const MAX_PROBLEM_LINES: usize = 10;
 
+/// Tables show two decimals, so a smaller difference in points does not show.
+const ROUNDING: f64 = 0.005;
+
 impl Lists<'_> {
     /// Names that do not match, students without a submission, and settings that contradict.
     pub(super) fn remarks(
@@ -41,7 +44,23 @@ impl Lists<'_> {
         remarks.extend(changes.iter().filter_map(|change| unclear_adjustment(change, class)));
         remarks.extend(mixed_keys(rows));
         remarks.extend(mixed_releases(rows));
+        remarks.extend(self.above_the_maximum(rows));
         remarks
+    }
+
+    /// A worksheet of Moodle gets a remark of its own, because such grades are capped there.
+    fn above_the_maximum(&self, rows: &[Row]) -> Option<String> {
+        if self.course.roster.as_ref().is_some_and(|roster| roster.worksheet.is_some()) {
+            return None;
+        }
+        let names = names_where(rows, |row| {
+            row.adjusted.points.is_some_and(|points| points > self.max_points_of(row) + ROUNDING)
+        })?;
+        Some(format!(
+            "These grades are above the maximum: {names}. Unless that is a bonus, check whether \
+             {} has points under `add` that belong under `set`.",
+            by_hand::FILE
+        ))
     }
 }
 

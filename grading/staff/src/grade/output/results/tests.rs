@@ -36,7 +36,14 @@ impl Folder {
         fs::write(grading.join("output/a.txt"), points.to_string()).unwrap();
 
         let problem = if status == Status::Graded { "" } else { "a reason" }.to_owned();
-        let report = Report { name: name.to_owned(), status, points, problem, ..Report::default() };
+        let report = Report {
+            name: name.to_owned(),
+            status,
+            points,
+            max_points: 10.0,
+            problem,
+            ..Report::default()
+        };
         report.write(&grading).unwrap();
         results.end_grading(name).unwrap();
         write_lists(&mut results);
@@ -116,7 +123,7 @@ fn a_rejection_takes_no_grade_away_but_is_listed_for_review() {
 ada (grading 2): rejected
     a reason
   The student should correct these lines, check with `cargo lab check`, and send it again.
-  Until then, an earlier grading counts: 3.00 of 0.00 points
+  Until then, an earlier grading counts: 3.00 of 10.00 points
 
 Grading did not finish for these, so grade them again: eve
 ";

@@ -3,7 +3,7 @@
 //! Columns are recognised by their names, in the languages and spellings of [`COLUMNS`]. Other
 //! columns are ignored.
 
-use crate::grade::sheet::Sheet;
+use crate::grade::sheet::{Row, Sheet};
 use crate::grade::students::names::fold;
 use crate::grade::students::worksheet::{self, Worksheet};
 
@@ -51,6 +51,26 @@ impl Column {
             COLUMNS.iter().find(|(_, names)| names.split(' ').any(|name| name == header))?;
         Some(*column)
     }
+
+    /// Whether no platform exports such a column.
+    pub fn is_added_by_staff(self) -> bool {
+        matches!(self, Column::Alias | Column::Repository)
+    }
+}
+
+/// The sheet with the columns that the staff has added at its end, or `None` if they are there.
+pub(super) fn with_added_columns_last(sheet: &Sheet) -> Option<Sheet> {
+    let mut order = Vec::from_iter(0..sheet.header.len());
+    order.sort_by_cached_key(|&column| {
+        Column::named(&sheet.header[column]).is_some_and(Column::is_added_by_staff)
+    });
+    if order.is_sorted() {
+        return None;
+    }
+
+    let reorder = |cells: &[String]| order.iter().map(|&column| cells[column].clone()).collect();
+    let rows = sheet.rows.iter().map(|row| Row { line: row.line, cells: reorder(&row.cells) });
+    Some(Sheet { header: reorder(&sheet.header), rows: rows.collect() })
 }
 
 /// The meaning of each column of a sheet. `worksheet` is present if the sheet is one of Moodle's.

@@ -9,7 +9,7 @@ mod keys;
 mod lookup;
 mod person;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
@@ -37,6 +37,8 @@ pub struct Roster {
     pub points_possible: Vec<String>,
     /// Its columns, if it is a grading worksheet of Moodle.
     pub worksheet: Option<Worksheet>,
+    /// The names of a worksheet's optional columns that we cannot write back as Moodle sent them.
+    pub altered_columns: BTreeSet<String>,
     /// The column names in lower case, with only their letters and digits ([`fold`]).
     folded_header: Vec<String>,
     /// Maps each lookup key to the indices of the students who have it, in ascending order.
@@ -49,21 +51,28 @@ impl Roster {
     /// # Errors
     /// If it has no students, or two who cannot be told apart. The text names the line.
     pub fn read(path: &Path) -> Result<Roster> {
-        let roster = sheet::read_text(path).and_then(|text| Roster::parse(&text));
+        let roster = sheet::decode(path).and_then(|text| Roster::parse(&text));
         roster.with_context(|| format!("the roster {}", path.display()))
     }
 
     pub fn parse(text: &str) -> Result<Roster> {
-        let sheet = find_table(text)?;
-        let worksheet = as_worksheet(&sheet);
-        let mut roster = Roster {
-            columns: columns::identify(&sheet, worksheet.as_ref()),
-            folded_header: sheet.header.iter().map(|cell| fold(cell)).collect(),
-            header: sheet.header,
-            worksheet,
-            ..Roster::default()
-        };
-        roster.is_canvas = roster.has_canvas_header();
+        let mut sheet = find_table(&sheet::normalise(text))?;
+        let file_header = sheet.header.clone();
+        // Platforms are recognised by the positions of their columns, which an alias may shift.
+        if let Some(reordered) = columns::with_added_columns_last(&sheet) {
+            let candidate = Roster::with_columns_of(&reordered);
+            if candidate.is_canvas || candidate.worksheet.is_some() {
+                sheet = reordered;
+            }
+        }
+
+        let mut roster = Roster::with_columns_of(&sheet);
+        if let Some(worksheet) = &roster.worksheet {
+            let in_file =
+                |&column: &usize| file_header.iter().position(|name| *name == sheet.header[column]);
+            let optional: Vec<usize> = worksheet.optional.iter().filter_map(in_file).collect();
+            roster.altered_columns = sheet::altered_columns(text, &file_header, &optional)?;
+        }
         if let Some(row) = sheet.rows.iter().rfind(|row| fold(&row.cells[0]) == POINTS_POSSIBLE) {
             roster.points_possible.clone_from(&row.cells);
         }
@@ -74,6 +83,20 @@ impl Roster {
         }
         roster.index_people();
         Ok(roster)
+    }
+
+    /// A roster that knows its platform and its columns, but has no students yet.
+    fn with_columns_of(sheet: &Sheet) -> Roster {
+        let worksheet = as_worksheet(sheet);
+        let mut roster = Roster {
+            columns: columns::identify(sheet, worksheet.as_ref()),
+            folded_header: sheet.header.iter().map(|cell| fold(cell)).collect(),
+            header: sheet.header.clone(),
+            worksheet,
+            ..Roster::default()
+        };
+        roster.is_canvas = roster.has_canvas_header();
+        roster
     }
 
     /// Whether the header is `Student,ID,…,Section` or `LastName,FirstName,ID,…,Section`.
