@@ -23,6 +23,8 @@ const LATENESS_NAMES: &[&str] = &["latenesshms"];
 #[derive(Default)]
 pub struct Arrival {
     pub time: Option<Moment>,
+    /// Whether the roster has a cell for the time of this submission, even if that is empty.
+    pub has_time_cell: bool,
     /// Holds a note for the report if the roster has a time that cannot be parsed.
     pub problem: Option<String>,
     /// How many seconds late the submission is, by the platform's deadline for this student.
@@ -33,17 +35,33 @@ pub struct Arrival {
 
 /// Looks up a submission in the roster.
 pub fn from_roster(course: &Course, report: &Report, due: &Due) -> Arrival {
-    let Some(row) = AuthorRow::find(course, report) else { return Arrival::default() };
-    let status = row.cell(STATUS_NAMES, None).unwrap_or_default();
-    let late_s = row.cell(LATENESS_NAMES, None).and_then(clock_seconds).or(moodle_seconds(status));
+    let Some(roster) = &course.roster else { return Arrival::default() };
+    from_source(Source { roster, is_own: course.has_own_roster() }, report, due)
+}
 
-    let time_text = row.time_text();
+/// The roster of an assignment, as a source of times.
+#[derive(Clone, Copy)]
+pub struct Source<'a> {
+    pub roster: &'a Roster,
+    /// Whether it was given for this assignment, and not for the whole term.
+    pub is_own: bool,
+}
+
+/// Like [`from_roster`], for any assignment.
+pub fn from_source(source: Source, report: &Report, due: &Due) -> Arrival {
+    let Some(row) = AuthorRow::find(source, report) else { return Arrival::default() };
+    let status = row.cell(STATUS_NAMES).unwrap_or_default();
+    let late_s = row.cell(LATENESS_NAMES).and_then(clock_seconds).or(moodle_seconds(status));
+
+    let time_column = row.time_column();
+    let time_text = time_column.and_then(|column| row.text_in(column));
     let stated_time = time_text.and_then(|text| Moment::parse(text, due.zone));
     let time = stated_time.or(late_s.map(|seconds| after_deadline(due, seconds)));
     let problem = if time.is_none() { time_text.map(unreadable_time_note) } else { None };
 
     Arrival {
         time,
+        has_time_cell: time_column.is_some(),
         problem,
         late_s: late_s.or(shows_on_time(status).then_some(0)),
         has_extension: row.roster.worksheet.is_some() && shows_extension(status),
@@ -74,35 +92,42 @@ struct AuthorRow<'a> {
 }
 
 impl<'a> AuthorRow<'a> {
-    fn find(course: &'a Course, report: &'a Report) -> Option<AuthorRow<'a>> {
-        let roster = course.roster.as_ref()?;
+    fn find(source: Source<'a>, report: &'a Report) -> Option<AuthorRow<'a>> {
+        let Source { roster, is_own } = source;
         let person = author(roster, report)?;
 
         // A column such as "Submitted" does not name its assignment, so the roster might have been
         // exported for another one. Platforms number each submission, and put that number both in
         // the file name and in the roster. We trust such a column if the two numbers are equal or,
         // if they cannot be compared, if the roster was given for this assignment alone.
-        let is_for_assignment = has_same_number(roster, report).unwrap_or(course.has_own_roster());
+        let is_for_assignment = has_same_number(roster, report).unwrap_or(is_own);
         Some(AuthorRow { roster, person, title: &report.title, is_for_assignment })
     }
 
-    /// The time of submission. In a Moodle worksheet, its column is also known by its position.
-    fn time_text(&self) -> Option<&'a str> {
+    /// The column with the time of submission. In a worksheet, it is also known by its position.
+    fn time_column(&self) -> Option<usize> {
         let by_position = self.roster.worksheet.as_ref().and_then(|worksheet| worksheet.time);
-        self.cell(TIME_NAMES, by_position)
+        self.column(TIME_NAMES, by_position)
     }
 
-    /// The cell in the first of these columns that exists, or `None` if that cell is empty:
+    /// The first of these columns that exists:
     ///
     /// 1. the assignment's title followed by the first of `names`, as in `Lab 3 - Submission Time`;
     /// 2. any of `names`, or else `fallback`, provided that the roster is for this assignment.
-    fn cell(&self, names: &[&str], fallback: Option<usize>) -> Option<&'a str> {
+    fn column(&self, names: &[&str], fallback: Option<usize>) -> Option<usize> {
         let titled = fold(self.title) + names[0];
-        let column = match self.roster.column_named(&[&titled]) {
-            Some(column) => column,
-            None if self.is_for_assignment => self.roster.column_named(names).or(fallback)?,
-            None => return None,
-        };
+        match self.roster.column_named(&[&titled]) {
+            None if self.is_for_assignment => self.roster.column_named(names).or(fallback),
+            column => column,
+        }
+    }
+
+    fn cell(&self, names: &[&str]) -> Option<&'a str> {
+        self.text_in(self.column(names, None)?)
+    }
+
+    /// The cell in a column, or `None` if it is empty.
+    fn text_in(&self, column: usize) -> Option<&'a str> {
         match self.person.cells[column].as_str() {
             "" | "-" => None,
             cell => Some(cell),

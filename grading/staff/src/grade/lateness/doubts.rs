@@ -1,14 +1,16 @@
 //! Notes that question whether a submission was really as late as we have computed.
 //!
 //! The staff may have granted an extension on the learning platform and forgotten to enter it in
-//! the term file, or a change of the clocks may have cost the student a day. The penalty stands in
-//! both cases, but the note tells the staff how to correct it. Times are in seconds since 1970.
+//! the term file, or mistyped the deadline, or a change of the clocks may have cost the student a
+//! day. The penalty stands, but the note tells the staff how to correct it. Times are in seconds
+//! since 1970.
 
 use super::arrival::Arrival;
 use super::calendar::{DAY, HOUR, Moment, clocks_may_go_back};
 use super::due::Due;
 use crate::grade::output::notes::{count, with_advice};
 use crate::grade::output::report::Report;
+use crate::grade::students::names::Label;
 
 /// Returns the notes for a submission of `time`. They cover all commits that compete for the grade,
 /// not just the one that counts, because a late one may have lost only through its penalty.
@@ -21,13 +23,19 @@ pub(super) fn doubts_about_lateness(
     let mut times = time.into_iter().chain(report.versions.iter().map(|version| &version.sent));
     let latest = times.clone().map(|time| time.seconds).max().unwrap_or(0);
 
-    let mut notes = Vec::from_iter(platform_disagrees(report, due, arrival, latest));
+    let mut notes = Vec::from_iter(platform_counts_fewer_days(report, due, arrival, latest));
+    notes.extend(platform_counts_more_days(report, due, arrival, latest));
     notes.extend(times.find_map(|time| daylight_saving_note(time, due)));
     notes
 }
 
 /// A note if the platform seems to have granted an extension that the term file lacks.
-fn platform_disagrees(report: &Report, due: &Due, arrival: &Arrival, time: u64) -> Option<String> {
+fn platform_counts_fewer_days(
+    report: &Report,
+    due: &Due,
+    arrival: &Arrival,
+    time: u64,
+) -> Option<String> {
     let days = due.days_late(time);
     let platform_days = arrival.late_s.or(report.platform_late_s).map(|late| late.div_ceil(DAY));
     let verdict = match platform_days {
@@ -35,6 +43,9 @@ fn platform_disagrees(report: &Report, due: &Due, arrival: &Arrival, time: u64) 
         Some(fewer) if fewer < days => format!("counts it as {} late", count(fewer, "day")),
         None if days > 0 && arrival.has_extension && due.deadline == due.common_deadline => {
             "shows an extension".to_owned()
+        }
+        None if days > 0 && due.arrived.is_none() && is_on_time_in_canvas(report) => {
+            "has not marked it as late".to_owned()
         }
         _ => return None,
     };
@@ -45,6 +56,42 @@ fn platform_disagrees(report: &Report, due: &Due, arrival: &Arrival, time: u64) 
         count(days, "day")
     );
     Some(with_advice(&note, "enter the extension under `extensions` in the term file"))
+}
+
+fn is_on_time_in_canvas(report: &Report) -> bool {
+    let label = Label::of_file(&report.upload);
+    label.is_from_canvas && !label.is_late
+}
+
+/// A note if the platform counts more days than we do, unless the staff has decided that: by a time
+/// under `arrived`, or by an extension that the platform does not know.
+fn platform_counts_more_days(
+    report: &Report,
+    due: &Due,
+    arrival: &Arrival,
+    time: u64,
+) -> Option<String> {
+    if due.arrived.is_some() {
+        return None;
+    }
+    let deadline = if arrival.has_extension { due.deadline } else { due.common_deadline };
+    let expected_days = Due::days(deadline, time);
+    let verdict = match arrival.late_s.or(report.platform_late_s).map(|late| late.div_ceil(DAY)) {
+        Some(more) if more > expected_days => format!("counts it as {} late", count(more, "day")),
+        None if expected_days == 0 && Label::of_file(&report.upload).is_late => {
+            "marks it as late".to_owned()
+        }
+        _ => return None,
+    };
+
+    let ours = match due.days_late(time) {
+        0 => "on time".to_owned(),
+        days => format!("{} late", count(days, "day")),
+    };
+    Some(with_advice(
+        &format!("The platform {verdict}, but the grader counts it as {ours}."),
+        "check the deadline in the term file, or enter the time that counts under `arrived`",
+    ))
 }
 
 /// Returns a note if the end of daylight saving time may have cost the student a late day. Late

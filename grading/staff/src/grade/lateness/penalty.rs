@@ -34,7 +34,7 @@ pub fn apply(report: &mut Report, due: &Due, arrival: Arrival) {
     }
 
     let mut notes = Vec::from_iter(roster_problem);
-    notes.extend(timing.note());
+    notes.extend(timing.note(due));
     notes.extend(doubts_about_lateness(report, due, &arrival, timing.moment()));
     notes.extend(explanations(report, due));
     replace_deadline_notes(report, notes);
@@ -147,9 +147,14 @@ impl Timing {
     }
 
     /// A note for the report, if the staff should supply the time.
-    fn note(&self) -> Option<String> {
+    fn note(&self, due: &Due) -> Option<String> {
         match self {
             Timing::Known(_) | Timing::NotMarkedLate => None,
+            Timing::MarkedLate(time) if due.days_late(time.seconds) == 0 => Some(with_advice(
+                "Canvas marks it as late, without a time. It counts as on time because of your \
+                 extension, although it may have arrived after that had ended.",
+                ENTER_TIME,
+            )),
             Timing::MarkedLate(_) => Some(with_advice(
                 "Canvas marks it as late, without a time, so it counts as one day late.",
                 ENTER_TIME,

@@ -48,7 +48,7 @@ impl Lists<'_> {
             title: self.title,
             max_points: self.max_points,
             target: self.course.target(),
-            evidence: self.evidence(roster, rows),
+            evidence: self.evidence(roster, rows, remarks),
             grades: &grades,
         };
         gradebook.rows(remarks)
@@ -56,12 +56,29 @@ impl Lists<'_> {
 
     /// What shows that the roster was exported for this assignment. Platforms put a submission's
     /// number both into its file name and into the roster, so a single mismatch disproves it.
-    fn evidence(&self, roster: &Roster, rows: &[Row]) -> Evidence {
-        let comparisons: Vec<bool> =
-            rows.iter().filter_map(|row| arrival::has_same_number(roster, row.report()?)).collect();
-        if comparisons.contains(&false) {
+    fn evidence(&self, roster: &Roster, rows: &[Row], remarks: &mut Vec<String>) -> Evidence {
+        let mut has_match = false;
+        let mut mismatches = Vec::new();
+        for row in rows {
+            match row.report().and_then(|report| arrival::has_same_number(roster, report)) {
+                Some(true) => has_match = true,
+                Some(false) => mismatches.push(&row.member.name),
+                None => {}
+            }
+        }
+
+        // Gradescope gives each new attempt a new number.
+        if has_match && !mismatches.is_empty() {
+            remarks.push(format!(
+                "The roster describes other submissions than those that were graded, so its times \
+                 are ignored for: {}. Download both again, and grade with --new.",
+                join_names(mismatches.iter().copied())
+            ));
+        }
+
+        if !mismatches.is_empty() {
             Evidence::OtherNumbers
-        } else if !comparisons.is_empty() {
+        } else if has_match {
             Evidence::SameNumbers
         } else if self.course.has_own_roster() {
             Evidence::Given

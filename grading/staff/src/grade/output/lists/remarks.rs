@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::{GRADEBOOK, Lists, Row, join_names};
-use crate::grade::lateness::penalty;
+use crate::grade::lateness::due::Due;
 use crate::grade::lateness::term::Term;
+use crate::grade::lateness::{arrival, penalty};
 use crate::grade::output::by_hand::{self, Change};
 use crate::grade::output::report::{Report, Status};
 use crate::grade::output::results::{Counted, GradeChange, Results};
@@ -40,12 +41,25 @@ impl Lists<'_> {
             remarks.extend(term.resolve(class).unused());
             remarks.extend(on_time_only_by_canvas(rows));
             remarks.extend(misplaced_results(term, folder));
+        } else {
+            remarks.extend(self.late_without_term(rows));
         }
         remarks.extend(changes.iter().filter_map(|change| unclear_adjustment(change, class)));
         remarks.extend(mixed_keys(rows));
         remarks.extend(mixed_releases(rows));
         remarks.extend(self.above_the_maximum(rows));
         remarks
+    }
+
+    fn late_without_term(&self, rows: &[Row]) -> Option<String> {
+        let is_late = |report: &Report| {
+            let late_s = arrival::from_roster(self.course, report, &Due::default()).late_s;
+            report.late.is_empty() && late_s.is_some_and(|seconds| seconds > 0)
+        };
+        let names = names_where(rows, |row| row.report().is_some_and(is_late))?;
+        Some(format!(
+            "The platform counts these as late, which costs nothing without a term file: {names}"
+        ))
     }
 
     /// A worksheet of Moodle gets a remark of its own, because such grades are capped there.
