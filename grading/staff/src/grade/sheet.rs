@@ -50,9 +50,13 @@ pub fn decode(path: &Path) -> Result<String> {
 
 /// Ends all lines with LF, and removes invisible characters.
 pub fn normalise(text: &str) -> String {
-    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let mut text = text.to_owned();
+    if text.contains('\r') {
+        text = text.replace("\r\n", "\n").replace('\r', "\n");
+    }
     // Concatenated files have further byte-order marks, and old programs end a file with Ctrl-Z.
-    text.replace(['\u{feff}', '\u{200b}', '\u{1a}', '\0'], "")
+    text.retain(|c| !matches!(c, '\u{feff}' | '\u{200b}' | '\u{1a}' | '\0'));
+    text
 }
 
 /// Without a byte-order mark, UTF-16 shows by the zero byte of its first letter, as in `N\0a\0`.

@@ -8,6 +8,7 @@
 //! 3. The names differ only in case, accents, the name of the assignment or Moodle's number. This
 //!    is a guess, and the caller reports it.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::names::{Label, Origin, fold, safe_name, split_number, without_assignment};
@@ -20,6 +21,8 @@ pub struct Class<'a> {
     pub members: Vec<Member>,
     /// Maps each key to the positions of the members that have it, in ascending order.
     index: BTreeMap<Key, Vec<usize>>,
+    /// The same for [`NameForms::keys`]. It is slow to build, and only guesses need it.
+    similar: OnceCell<BTreeMap<String, Vec<usize>>>,
     /// The names of each team's members.
     teams: BTreeMap<String, Vec<String>>,
 }
@@ -34,7 +37,13 @@ pub struct Member {
     pub is_team: bool,
     /// The student's index in the roster, if the roster has this student.
     pub person: Option<usize>,
-    forms: NameForms,
+    origin: Origin,
+}
+
+impl Member {
+    fn forms(&self) -> NameForms {
+        NameForms::new(&self.name, self.origin)
+    }
 }
 
 /// The members that a name matches.
@@ -64,23 +73,30 @@ impl<'a> Matches<'a> {
 /// A key for looking up members.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
-    /// [`NameForms::safe`].
+    /// The name as [`safe_name`] writes it. Two names are the same if this is equal.
     Safe(String),
     /// [`Member::person`].
     Person(usize),
-    /// [`NameForms::folded`] or [`NameForms::unnumbered`].
-    Folded(String),
 }
 
 impl<'a> Class<'a> {
     pub fn new(roster: Option<&'a Roster>) -> Class<'a> {
-        Class { roster, members: Vec::new(), index: BTreeMap::new(), teams: BTreeMap::new() }
+        Class {
+            roster,
+            members: Vec::new(),
+            index: BTreeMap::new(),
+            similar: OnceCell::new(),
+            teams: BTreeMap::new(),
+        }
     }
 
     fn push(&mut self, member: Member) {
-        let keys = member.forms.keys().chain([Key::Safe(member.forms.safe.clone())]);
-        for key in keys.chain(member.person.map(Key::Person)) {
+        let name = Key::Safe(safe_name(&member.name));
+        for key in [name].into_iter().chain(member.person.map(Key::Person)) {
             self.index.entry(key).or_default().push(self.members.len());
+        }
+        if let Some(similar) = self.similar.get_mut() {
+            index_forms(similar, &member, self.members.len());
         }
         self.members.push(member);
     }
@@ -117,7 +133,7 @@ impl<'a> Class<'a> {
                 graded_as: name.to_owned(),
                 is_team: true,
                 person: None,
-                forms: NameForms::new(name, origin),
+                origin,
             });
         }
         for member in members {
@@ -141,7 +157,7 @@ impl<'a> Class<'a> {
                 graded_as: graded_as.to_owned(),
                 is_team: false,
                 person: self.roster_position(name),
-                forms: NameForms::new(name, origin),
+                origin,
             });
         }
     }
@@ -170,7 +186,7 @@ impl<'a> Class<'a> {
                     graded_as: person.key.clone(),
                     is_team: false,
                     person: Some(position),
-                    forms: NameForms::new(&person.key, Origin::Other),
+                    origin: Origin::Other,
                 });
             }
         }
@@ -179,6 +195,27 @@ impl<'a> Class<'a> {
     /// The members that match a name which the staff has typed.
     pub fn lookup(&self, name: &str) -> Matches<'_> {
         self.lookup_from(name, Origin::Other)
+    }
+
+    /// The members that match a name from another assignment. That assignment's `roster` may be the
+    /// only one that knows the name, as an alias.
+    pub fn lookup_author(
+        &self,
+        name: &str,
+        origin: Origin,
+        roster: Option<&Roster>,
+    ) -> Matches<'_> {
+        let matches = self.lookup_from(name, origin);
+        if matches.is_guess
+            && let Some(roster) = roster
+            && let [position] = roster.find(name)[..]
+        {
+            let by_key = self.lookup_from(&roster.people[position].key, origin);
+            if !by_key.is_guess {
+                return by_key;
+            }
+        }
+        matches
     }
 
     /// The members that a name matches, by the three rules at the top of this file.
@@ -198,22 +235,39 @@ impl<'a> Class<'a> {
             return Matches { members: same_person, is_guess: false };
         }
 
-        let forms = NameForms::new(name, origin);
-        let mut similar = self.members_with(forms.keys());
-        similar.retain(|member| member.forms.resembles(&forms));
+        let mut similar = self.members_resembling(&NameForms::new(name, origin));
         if !people.is_empty() {
             // Two students in the roster are never merged, however similar their names are.
             similar.retain(|member| member.person.is_none());
         }
         Matches { members: similar, is_guess: true }
     }
+
+    fn members_resembling(&self, forms: &NameForms) -> Vec<&Member> {
+        let index = self.similar.get_or_init(|| {
+            let mut index = BTreeMap::new();
+            for (position, member) in self.members.iter().enumerate() {
+                index_forms(&mut index, member, position);
+            }
+            index
+        });
+
+        let positions =
+            BTreeSet::from_iter(forms.keys().filter_map(|key| index.get(key)).flatten());
+        let candidates = positions.into_iter().map(|&position| &self.members[position]);
+        candidates.filter(|member| member.forms().resembles(forms)).collect()
+    }
+}
+
+fn index_forms(index: &mut BTreeMap<String, Vec<usize>>, member: &Member, position: usize) {
+    for key in member.forms().keys() {
+        index.entry(key.clone()).or_default().push(position);
+    }
 }
 
 /// A name, prepared for comparisons.
 #[derive(Debug)]
 struct NameForms {
-    /// The name as [`safe_name`] writes it. Two names are the same if this is equal.
-    safe: String,
     /// The student's part of the name, without case, accents and punctuation.
     folded: String,
     /// `folded` without the platform's number, if there is one.
@@ -227,7 +281,6 @@ impl NameForms {
         // contain what the platform added. Reduce it to the student's name.
         let student = Label::of_folder(name).student;
         NameForms {
-            safe: safe_name(name),
             folded: fold(&without_assignment(&student)),
             unnumbered: split_number(&student).map(|(name, _)| fold(name)),
             is_from_moodle: origin == Origin::Moodle || Origin::of(name) == Origin::Moodle,
@@ -235,8 +288,8 @@ impl NameForms {
     }
 
     /// Two names that resemble each other have one of these keys in common.
-    fn keys(&self) -> impl Iterator<Item = Key> {
-        [&self.folded].into_iter().chain(&self.unnumbered).cloned().map(Key::Folded)
+    fn keys(&self) -> impl Iterator<Item = &String> {
+        [&self.folded].into_iter().chain(&self.unnumbered)
     }
 
     /// Whether both names may mean one student, as `Ada Byron` and `ada_byron_1234` do.

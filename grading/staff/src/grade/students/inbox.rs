@@ -185,6 +185,10 @@ impl Location {
 
 /// Resolves a path. A dangling link affects only one student, so it is not an error here.
 fn follow_links(path: &Path) -> Result<PathBuf> {
+    // Resolving takes a system call for each folder of the path, and most uploads need none.
+    if path.file_name().is_some() && path.exists() {
+        return Ok(path.to_owned());
+    }
     match path.canonicalize() {
         Err(_) if path.is_symlink() => Ok(path.to_owned()),
         target => target.with_context(|| format!("cannot read {}", path.display())),

@@ -211,10 +211,15 @@ pub fn fold(name: &str) -> String {
 /// characters, other systems as one.
 pub fn safe_name(name: &str) -> String {
     let safe = |c: char| if c.is_alphanumeric() || "-_.@+".contains(c) { c } else { '_' };
-    let is_safe =
-        |byte| matches!(byte, b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'@');
-    let name: String =
-        if name.bytes().all(is_safe) { name.to_owned() } else { name.nfc().map(safe).collect() };
+    let is_plain =
+        |byte| matches!(byte, b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'_' | b'.' | b'@');
+    let name: String = if name.bytes().all(is_plain) {
+        name.to_owned()
+    } else if name.is_ascii() {
+        name.chars().map(safe).collect()
+    } else {
+        name.nfc().map(safe).collect()
+    };
     if name.starts_with('.') { format!("_{name}") } else { name }
 }
 

@@ -78,8 +78,8 @@ impl Person {
         self.has_only_a_name() && self.submission != earlier.submission
     }
 
-    /// Whether this row lists an earlier student again, as for a second section. An equal name alone
-    /// does not show that. The staff may have added an alias or a repository to only one row.
+    /// Whether this row lists an earlier student again, as for a second section. An equal name
+    /// alone does not show that. The staff may have added an alias or a repository to only one row.
     fn repeats(&self, earlier: &Person) -> bool {
         let agree = |one: &str, other: &str| one == other || one.is_empty() || other.is_empty();
         let has_same_identity = !self.has_only_a_name()

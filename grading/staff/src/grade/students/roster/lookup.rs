@@ -55,6 +55,9 @@ impl Roster {
 
     /// The members of the Moodle group after which a submission is named, such as `Red_17`.
     pub fn group(&self, student: &str) -> &[usize] {
+        if self.worksheet.as_ref().is_none_or(|worksheet| worksheet.group.is_none()) {
+            return &[];
+        }
         let name = fold(split_number(student).map_or(student, |(name, _)| name));
         if name.is_empty() { &[] } else { self.people_with(Key::Group(name)) }
     }
@@ -62,6 +65,10 @@ impl Roster {
     /// The students whom a name may mean, by their positions: one if it is clear. It may be a
     /// login, an address, a number, a name, or one of these with the number that a platform adds.
     pub fn find(&self, text: &str) -> Vec<usize> {
+        self.found.borrow_mut().entry(text.to_owned()).or_insert_with(|| self.search(text)).clone()
+    }
+
+    fn search(&self, text: &str) -> Vec<usize> {
         // Gradescope names a folder after nothing but the number of its submission.
         if let Some(number) = text.strip_prefix("submission_") {
             return self.people_with(Key::Submission(number.to_owned())).to_vec();

@@ -9,6 +9,7 @@ mod keys;
 mod lookup;
 mod person;
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -43,6 +44,8 @@ pub struct Roster {
     folded_header: Vec<String>,
     /// Maps each lookup key to the indices of the students who have it, in ascending order.
     index: BTreeMap<Key, Vec<usize>>,
+    /// The answers of [`Roster::find`], which is asked many times for each name of the class.
+    found: RefCell<BTreeMap<String, Vec<usize>>>,
 }
 
 impl Roster {
