@@ -14,15 +14,16 @@ use nix::sys::time::TimeValLike as _;
 use super::Grader;
 use super::args::{GradeArgs, Share};
 use super::course::Course;
+use super::inputs::{Inputs, State};
 use super::output::io::printable;
-use super::output::lists::Lists;
+use super::output::lists::{Lists, Progress};
 use super::output::notes;
 use super::output::report::{POINTS_TOLERANCE, Report, Status};
 use super::output::results::Counted;
 use super::scoring::tree::Tree;
 use super::students::class::Class;
 use super::students::inbox::Entry;
-use super::submission::{Outcome, Task};
+use super::submission::{Outcome, Task, is_same_work};
 
 impl Grader {
     /// Grades the submissions, or only the share of them that `--part I/N` selects. Returns false
@@ -36,7 +37,7 @@ impl Grader {
         let course = lists.course;
 
         // Update the old results first, so that old and new are compared under the same term file.
-        lists.write(&mut self.results)?;
+        lists.write(&mut self.results, Progress::Grading)?;
 
         let class = self.whole_class(entries, course, args);
         let term = course.term.as_ref().map(|term| term.resolve(&class));
@@ -45,25 +46,55 @@ impl Grader {
         let preparation = cpu_time()?;
 
         let share = args.part.unwrap_or(Share::ALL);
-        let mut all_full = true;
-        let mut newly_graded = 0;
-        for (name, entry) in entries.iter().skip(share.number - 1).step_by(share.count) {
-            let due = term.as_ref().map(|term| term.due(name));
-            let task = Task { name, entry, due, course, tree: &tree, args };
-            let Outcome { report, is_new } = self.grade_submission(&task)?;
-            print_result(&report);
-
-            all_full &= report.points >= report.max_points - POINTS_TOLERANCE;
-            if is_new {
-                newly_graded += 1;
-                self.record_grading(&task, &report, lists)?;
-            }
+        let selected = || entries.iter().skip(share.number - 1).step_by(share.count);
+        if args.again.is_none() {
+            Inputs::update(&self.results, |inputs| {
+                inputs.set_grade_file(&self.grade_file, args)?;
+                inputs.set_key(self.key.as_ref(), args)?;
+                inputs.uploads.begin(selected(), &args.submission, &tree.plan.editable)
+            })?;
         }
 
+        let mut states = Vec::new();
+        let mut all_full = true;
+        let mut newly_graded = 0;
+        for (name, entry) in selected() {
+            let due = term.as_ref().map(|term| term.due(name));
+            let task = Task { name, entry, due, course, tree: &tree, args };
+            let outcome = self.grade_submission(&task)?;
+            let report = &outcome.report;
+            print_result(report);
+
+            all_full &= report.points >= report.max_points - POINTS_TOLERANCE;
+            if outcome.is_new {
+                newly_graded += 1;
+                self.record_grading(&task, report, lists)?;
+            }
+            states.push((name, self.state_after(name, &outcome)));
+        }
+
+        if args.again.is_none() {
+            Inputs::update(&self.results, |inputs| {
+                inputs.uploads.finish(states);
+                Ok(())
+            })?;
+        }
         if !args.read_only {
             print_cpu_time(newly_graded, preparation)?;
         }
         Ok(!args.full || all_full)
+    }
+
+    /// Whether the result that now counts is that of the uploads that were just read.
+    fn state_after(&self, name: &str, outcome: &Outcome) -> State {
+        let Some(counted) = self.results.counted.get(name) else { return State::Untested };
+        if !outcome.is_new && !is_same_work(counted.newest_report(), &outcome.report) {
+            State::Untested
+        } else if counted.later_failure.is_some() {
+            State::Failed(counted.newest_number)
+        } else {
+            State::Counted
+        }
     }
 
     /// All students and teams: those with results, those with a new submission, and the rest.
@@ -108,7 +139,7 @@ impl Grader {
 
         self.results.end_grading(name)?;
         if !args.read_only {
-            lists.write(&mut self.results)?;
+            lists.write(&mut self.results, Progress::Grading)?;
         }
 
         // A failed grading never takes an earlier grade away.

@@ -4,13 +4,16 @@
 //! The folder remembers both in `settings.json`. A later command that forgets `--term` would
 //! otherwise forgive every late day, and grade other commits.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use anyhow::{Context as _, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use super::args::GradeArgs;
 use super::lateness::arrival;
+use super::lateness::due::Due;
 use super::lateness::term::Term;
 use super::output::gradebook::GradebookTarget;
 use super::output::io::write_atomically;
@@ -25,17 +28,18 @@ const SETTINGS: &str = "settings.json";
 /// The absolute paths that `--term` and `--roster` named last, and the gradebook's target.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Settings {
-    term: Option<PathBuf>,
-    roster: Option<PathBuf>,
+pub struct Settings {
+    pub term: Option<PathBuf>,
+    pub roster: Option<PathBuf>,
     #[serde(flatten)]
     target: GradebookTarget,
 }
 
 impl Settings {
-    /// Reads the file, which does not exist before the first command.
-    fn read(path: &Path) -> Result<Settings> {
-        let Ok(bytes) = std::fs::read(path) else { return Ok(Settings::default()) };
+    /// Reads the file in a results folder, which has none before the first command.
+    pub fn read(results: &Path) -> Result<Settings> {
+        let path = results.join(SETTINGS);
+        let Ok(bytes) = std::fs::read(&path) else { return Ok(Settings::default()) };
         serde_json::from_slice(&bytes).with_context(|| path.display().to_string())
     }
 
@@ -66,7 +70,7 @@ impl Course {
     /// Reads the files that the command names, or else those that the previous command used.
     pub fn read(args: &GradeArgs, results: &Results) -> Result<Course> {
         let path = args.out.join(SETTINGS);
-        let remembered = Settings::read(&path)?;
+        let remembered = Settings::read(&args.out)?;
         if remembered.term.is_none() {
             check_term_is_not_forgotten(args, results)?;
         }
@@ -107,23 +111,46 @@ impl Course {
         };
         term.select(title).with_context(|| path.display().to_string())?;
 
+        read_other_rosters(term, self.roster_path.as_deref())?;
         term.update_earlier_penalties(self.roster.as_ref());
         Ok(())
     }
 
-    /// Derives the penalties of this assignment from the term file, if there is one.
-    pub fn apply_penalties(&self, results: &mut Results) -> Result<()> {
-        let Some(term) = &self.term else { return Ok(()) };
-        let class = self.whole_class(results);
-        let term = term.resolve(&class);
+    /// Derives the penalties of this assignment from the term file, if there is one. Returns the
+    /// deadline of each result.
+    pub fn apply_penalties(
+        &self,
+        results: &mut Results,
+        class: &Class,
+    ) -> Result<BTreeMap<String, Due>> {
+        let mut dues = BTreeMap::new();
+        let Some(term) = &self.term else { return Ok(dues) };
+        let term = term.resolve(class);
 
         for name in Vec::from_iter(results.counted.keys().cloned()) {
             let due = term.due(&name);
             let arrival = arrival::from_roster(self, &results.counted[&name].report, &due);
             results.apply_penalty(&name, &due, arrival)?;
+            dues.insert(name, due);
         }
-        Ok(())
+        Ok(dues)
     }
+}
+
+/// Gives each other assignment the roster by which its own tables match names, unless that is the
+/// one at `loaded`. An old roster may have been deleted, so an unreadable one is no error.
+fn read_other_rosters(term: &mut Term, loaded: Option<&Path>) -> Result<()> {
+    let mut rosters = BTreeMap::new();
+    for index in 0..term.others.len() {
+        let other = &term.others[index];
+        let path = Settings::read(term.results_of(&other.title))?.roster.or(term.roster.clone());
+        if let Some(path) = path.filter(|path| Some(path.as_path()) != loaded) {
+            let roster =
+                rosters.entry(path).or_insert_with_key(|path| Roster::read(path).ok().map(Rc::new));
+            term.others[index].roster.clone_from(roster);
+        }
+    }
+    Ok(())
 }
 
 // Students and teams.
@@ -161,20 +188,6 @@ impl Course {
             }
         }
         individual
-    }
-
-    /// A remark for the staff if teams of the term file do not apply to this assignment.
-    pub fn remark_on_teams(&self, results: &Results) -> Option<String> {
-        let individual =
-            Vec::from_iter(self.teams_graded_individually(results).into_iter().map(String::as_str));
-        (!individual.is_empty()).then(|| {
-            format!(
-                "The members of these teams have individual results, and keep them: {}. If this \
-                 assignment is individual work, add `teams = {{}}` to its section in the term \
-                 file. Otherwise move their folders out of the results, and grade them again.",
-                individual.join(", ")
-            )
-        })
     }
 
     /// The students and teams that have results.

@@ -23,8 +23,6 @@ const LATENESS_NAMES: &[&str] = &["latenesshms"];
 #[derive(Default)]
 pub struct Arrival {
     pub time: Option<Moment>,
-    /// Whether the roster has a cell for the time of this submission, even if that is empty.
-    pub has_time_cell: bool,
     /// Holds a note for the report if the roster has a time that cannot be parsed.
     pub problem: Option<String>,
     /// How many seconds late the submission is, by the platform's deadline for this student.
@@ -53,15 +51,13 @@ pub fn from_source(source: Source, report: &Report, due: &Due) -> Arrival {
     let status = row.cell(STATUS_NAMES).unwrap_or_default();
     let late_s = row.cell(LATENESS_NAMES).and_then(clock_seconds).or(moodle_seconds(status));
 
-    let time_column = row.time_column();
-    let time_text = time_column.and_then(|column| row.text_in(column));
+    let time_text = row.time_column().and_then(|column| row.text_in(column));
     let stated_time = time_text.and_then(|text| Moment::parse(text, due.zone));
     let time = stated_time.or(late_s.map(|seconds| after_deadline(due, seconds)));
     let problem = if time.is_none() { time_text.map(unreadable_time_note) } else { None };
 
     Arrival {
         time,
-        has_time_cell: time_column.is_some(),
         problem,
         late_s: late_s.or(shows_on_time(status).then_some(0)),
         has_extension: row.roster.worksheet.is_some() && shows_extension(status),

@@ -42,7 +42,9 @@ impl Term {
             updated.results.iter_mut().filter(|report| report.status != Status::Unreadable);
         for report in readable {
             let saved_grade = grade_of(report);
-            penalty::apply(report, &resolved.due(&report.name), Arrival::default());
+            let due = resolved.due(&report.name);
+            penalty::apply(report, &due, Arrival::default());
+            updated.dues.insert(report.name.clone(), due);
             if grade_of(report) != saved_grade {
                 updated.outdated.push(report.name.clone());
             }
@@ -50,9 +52,14 @@ impl Term {
         updated
     }
 
-    /// The students and teams of another assignment, whether or not they have results.
-    fn class_of<'a>(&self, other: &OtherAssignment, roster: Option<&'a Roster>) -> Class<'a> {
-        let mut class = Class::new(roster);
+    /// The students and teams of another assignment, whether or not they have results. `roster`
+    /// serves if that assignment has none of its own.
+    pub(crate) fn class_of<'a>(
+        &self,
+        other: &'a OtherAssignment,
+        roster: Option<&'a Roster>,
+    ) -> Class<'a> {
+        let mut class = Class::new(other.roster.as_deref().or(roster));
         for report in &other.results {
             class.add(&report.name, &report.members, report.origin());
         }

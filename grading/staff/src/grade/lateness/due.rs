@@ -7,7 +7,7 @@ use super::calendar::{DAY, Moment};
 use crate::grade::output::notes::count;
 
 /// When an assignment is due for one student or team.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Due {
     /// The deadline of the class.
     pub common_deadline: u64,

@@ -161,7 +161,7 @@ impl<'a> EarlierLateDays<'a> {
         let mut entries = Vec::new();
         for report in results.reports {
             for name in report.authors() {
-                let matches = class.lookup_from(name, report.origin());
+                let matches = class.lookup_author(name, report.origin(), results.roster);
                 entries.push(NamedValue { name, matches, value: &report.late_days });
             }
         }

@@ -44,6 +44,11 @@ pub fn sent_time(state: &str) -> Option<&str> {
     state.rsplit_once(SENT).map(|(_subject, time)| time)
 }
 
+/// Whether `state` describes a commit, and not a file or folder.
+pub fn is_commit(state: &str) -> bool {
+    state.starts_with("commit ")
+}
+
 /// The time of the commit, if `state` describes one.
 pub fn commit_time(state: &str) -> Option<&str> {
     let (_id, time_and_branch) = untimed(state).strip_prefix("commit ")?.split_once(" of ")?;

@@ -10,17 +10,20 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
 use toml::value::Datetime;
 
 use super::calendar::Moment;
+use super::due::Due;
 use super::resolved::Resolved;
 use crate::grade::output::by_hand::{self, Change};
 use crate::grade::output::report::Report;
 use crate::grade::output::results;
 use crate::grade::students::class::Class;
+use crate::grade::students::roster::Roster;
 
 /// Maps each team to its members. A team has one submission, but each member gets a line in
 /// `class.csv`.
@@ -104,17 +107,27 @@ pub struct OtherAssignment {
     pub outdated: Vec<String>,
     /// The staff's manual adjustments to its points.
     pub by_hand: Vec<Change>,
+    /// Its roster, if that can be read and is another file than that of the graded assignment.
+    pub roster: Option<Rc<Roster>>,
+    /// The deadline of each result, by its name, once the penalties have been recomputed.
+    pub dues: BTreeMap<String, Due>,
 }
 
 /// The results of an assignment whose late days are no longer available.
 pub struct EarlierResults<'a> {
     pub title: &'a str,
     pub reports: Vec<&'a Report>,
+    /// The roster that knows the names in `reports`, if the assignment has one of its own.
+    pub roster: Option<&'a Roster>,
 }
 
 impl OtherAssignment {
     pub fn as_earlier(&self) -> EarlierResults<'_> {
-        EarlierResults { title: &self.title, reports: self.results.iter().collect() }
+        EarlierResults {
+            title: &self.title,
+            reports: self.results.iter().collect(),
+            roster: self.roster.as_deref(),
+        }
     }
 }
 
@@ -177,6 +190,8 @@ impl Term {
             is_earlier: self.due_order(title) < self.due_order(&self.title),
             results,
             outdated: Vec::new(),
+            roster: None,
+            dues: BTreeMap::new(),
             by_hand: if is_shared { Vec::new() } else { by_hand::read(folder)? },
         })
     }

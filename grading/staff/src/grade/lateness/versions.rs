@@ -102,10 +102,25 @@ pub fn needs_grading(report: &Report, due: &Due) -> bool {
 fn has_new_candidate(report: &Report, due: &Due) -> bool {
     let times = &report.commit_times;
     times.iter().zip(times.iter().skip(1)).any(|(&earlier, &later)| {
-        let day_ends_between =
-            |deadline| Due::days(deadline, earlier) != Due::days(deadline, later);
-        day_ends_between(due.deadline) && !report.deadline.is_some_and(day_ends_between)
+        let separates = |deadline| day_ends_between(deadline, earlier, later);
+        separates(due.deadline) && !report.deadline.is_some_and(separates)
     })
+}
+
+/// Whether the version that counts may no longer compete, because the deadline has moved and a day
+/// no longer ends after it.
+pub fn may_have_lost_candidate(report: &Report, due: &Due) -> bool {
+    let (Some(sent), Some(old_deadline)) = (&report.sent, report.deadline) else { return false };
+    let times = &report.commit_times;
+    times.iter().zip(times.iter().skip(1)).any(|(&earlier, &later)| {
+        earlier >= sent.seconds
+            && day_ends_between(old_deadline, earlier, later)
+            && !day_ends_between(due.deadline, earlier, later)
+    })
+}
+
+fn day_ends_between(deadline: u64, earlier: u64, later: u64) -> bool {
+    Due::days(deadline, earlier) != Due::days(deadline, later)
 }
 
 /// The note that lists the versions of a repository with their results.

@@ -28,6 +28,7 @@ use super::students::inbox::{Entry, Upload};
 use super::work::attempts::{self, Attempt};
 use super::work::choice::{Assignment, Candidate};
 use super::work::intake::{self, Submission};
+pub use regrading::is_same_work;
 
 /// A submission, and all that its grading depends on.
 pub struct Task<'a> {

@@ -12,6 +12,7 @@ use crate::grade::Grader;
 use crate::grade::lateness::{state_text, versions};
 use crate::grade::output::report::{Report, Status};
 use crate::grade::output::results::Counted;
+use crate::grade::students::names::Label;
 
 impl Grader {
     /// The report to print if the previous grading can stay, or `None` if a new one is needed.
@@ -102,14 +103,18 @@ impl Grader {
 }
 
 /// Whether both reports describe the same files, submitted at the same time.
-fn is_same_work(previous: &Report, preliminary: &Report) -> bool {
+pub fn is_same_work(previous: &Report, preliminary: &Report) -> bool {
     let seconds = |report: &Report| report.sent.as_ref().map(|time| time.seconds);
     // With several versions, `sent` is the time of the winner, which is unknown before testing.
     let has_new_time = preliminary.versions.is_empty()
         && preliminary.sent.is_some()
         && seconds(preliminary) != seconds(previous);
 
+    // An extension may hide Canvas's mark for now, and be withdrawn later.
+    let is_marked_late = |report: &Report| Label::of_file(&report.upload).is_late;
+
     !has_new_time
+        && is_marked_late(previous) == is_marked_late(preliminary)
         && work_and_lateness(previous) == work_and_lateness(preliminary)
         && notes_on_files(previous) == notes_on_files(preliminary)
 }

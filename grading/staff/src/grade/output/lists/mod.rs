@@ -11,6 +11,7 @@
 //! one command has graded the class or several at once.
 
 mod class_table;
+mod outdated;
 mod platform;
 mod remarks;
 mod totals;
@@ -26,8 +27,10 @@ use super::report::{Report, Status};
 use super::results::{Counted, Results};
 use super::tables::Tables;
 use crate::grade::course::Course;
+use crate::grade::inputs::Inputs;
 use crate::grade::sheet;
 use crate::grade::students::class::{Class, Member};
+use totals::OtherClass;
 
 const GRADEBOOK: &str = "gradebook.csv";
 const TERM: &str = "term.csv";
@@ -40,6 +43,13 @@ pub struct Lists<'a> {
     pub max_points: f64,
     /// Where the table of the class goes.
     pub table: PathBuf,
+}
+
+/// Whether the command that writes the lists has more to grade.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Progress {
+    Grading,
+    Finished,
 }
 
 /// What needs manual review.
@@ -98,12 +108,14 @@ impl Lists<'_> {
 
     /// Reloads the results, to which another `lab grade` process may have added, and writes all
     /// lists.
-    pub fn write(&self, results: &mut Results) -> Result<ToReview> {
+    pub fn write(&self, results: &mut Results, progress: Progress) -> Result<ToReview> {
         let _lock = results.lock()?;
         results.refresh()?;
-        self.course.apply_penalties(results)?;
-
         let class = self.course.whole_class(results);
+        let dues = self.course.apply_penalties(results, &class)?;
+        let later = self.later_assignments(results);
+        let others = self.other_classes(&later);
+
         let manual_changes = read_or_create_by_hand(&results.folder)?;
         let changes = resolve_changes(&class, &manual_changes);
 
@@ -111,11 +123,18 @@ impl Lists<'_> {
         let students = class.members.iter().filter(|member| !member.is_team);
         let rows: Vec<Row> = students.map(|member| Row::new(member, results, &changes)).collect();
         let mut remarks = self.remarks(&class, &rows, &manual_changes, &results.folder);
-        remarks.extend(self.course.remark_on_teams(results));
-        self.write_tables(results, &rows, &mut remarks)?;
+        remarks.extend(self.adjustments_of_absent_teams(&class, &changes, results));
+        self.write_tables(results, &rows, &others, &mut remarks)?;
 
         update_pages(&class, &changes, results)?;
         remarks.extend(remarks::changed_grades(results));
+        // Looking at all uploads of the term is too slow to repeat after each submission.
+        match progress {
+            Progress::Grading => remarks.push(remarks::STILL_GRADING.to_owned()),
+            Progress::Finished => {
+                remarks.extend(self.outdated_results(results, &class, &dues, &others)?)
+            }
+        }
         write_review_list(results, remarks)
     }
 
@@ -124,20 +143,28 @@ impl Lists<'_> {
         &self,
         results: &Results,
         rows: &[Row],
+        others: &[OtherClass],
         remarks: &mut Vec<String>,
     ) -> Result<()> {
         let folder = &results.folder;
         let mut tables = Tables::open(folder);
         tables.write(&self.table, &self.class_table(rows))?;
 
-        let term = self.term_table(results, rows, remarks);
-        if self.course.term.is_some() {
+        let totals = if self.course.term.is_some() {
+            let term = self.term_table(results, rows, others, remarks);
             tables.write(&folder.join(TERM), &sheet::write(&term.rows)?)?;
-        }
+            term.totals
+        } else {
+            // An early release's folder may merely have forgotten its term file.
+            if Inputs::exist_in(folder) {
+                tables.remove(&folder.join(TERM))?;
+            }
+            rows.iter().map(|row| row.adjusted.points.unwrap_or(0.0)).collect()
+        };
 
         if let Some(roster) = &self.course.roster {
             let path = folder.join(GRADEBOOK);
-            match self.gradebook(roster, rows, &term.totals, remarks) {
+            match self.gradebook(roster, rows, &totals, remarks) {
                 Ok(rows) => tables.write(&path, &sheet::write(&rows)?)?,
                 Err(doubt) => {
                     remarks.push(format!("{GRADEBOOK} is not written: {doubt}. Then run --table."));

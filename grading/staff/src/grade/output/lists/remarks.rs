@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::{GRADEBOOK, Lists, Row, join_names};
+use super::{GRADEBOOK, Lists, ManualChanges, Row, join_names};
+use crate::grade::inputs::Inputs;
 use crate::grade::lateness::due::Due;
 use crate::grade::lateness::term::Term;
 use crate::grade::lateness::{arrival, penalty};
@@ -21,6 +22,9 @@ const MAX_PROBLEM_LINES: usize = 10;
 
 /// Tables show two decimals, so a smaller difference in points does not show.
 const ROUNDING: f64 = 0.005;
+
+pub(super) const STILL_GRADING: &str = "Grading is in progress, so this list is incomplete. If it \
+                                        was interrupted, repeat the command with --new.";
 
 impl Lists<'_> {
     /// Names that do not match, students without a submission, and settings that contradict.
@@ -46,8 +50,38 @@ impl Lists<'_> {
         }
         remarks.extend(changes.iter().filter_map(|change| unclear_adjustment(change, class)));
         remarks.extend(mixed_keys(rows));
+        if !Inputs::exist_in(folder) {
+            remarks.extend(mixed_grade_files(rows));
+        }
         remarks.extend(mixed_releases(rows));
         remarks.extend(self.above_the_maximum(rows));
+        remarks
+    }
+
+    /// Reports adjustments that would pass to other students if the teams of the term changed,
+    /// because no result records who was in the team.
+    pub(super) fn adjustments_of_absent_teams(
+        &self,
+        class: &Class,
+        changes: &ManualChanges,
+        results: &Results,
+    ) -> Vec<String> {
+        if self.course.term.as_ref().is_none_or(Term::has_own_teams) {
+            return Vec::new();
+        }
+
+        let mut remarks = Vec::new();
+        for &team in changes.keys() {
+            let members = class.members_of(team);
+            if !members.is_empty() && !results.counted.contains_key(team) {
+                remarks.push(format!(
+                    "{}: {team} has no result, so its adjustment follows any change of `[teams]`. \
+                     Write a line for each member instead: {}",
+                    by_hand::FILE,
+                    members.join(", ")
+                ));
+            }
+        }
         remarks
     }
 
@@ -162,6 +196,15 @@ fn mixed_keys(rows: &[Row]) -> Option<String> {
     Some(format!("Graded with another key than the others: {names}"))
 }
 
+/// For a folder that does not record which grade file is the current one.
+fn mixed_grade_files(rows: &[Row]) -> Option<String> {
+    let names = odd_ones_out(rows, Report::grade_file_digest)?;
+    Some(format!(
+        "Graded with another grade file than the others: {names}. To treat all alike, repeat the \
+         command for the whole class with --new."
+    ))
+}
+
 fn mixed_releases(rows: &[Row]) -> Option<String> {
     let names = odd_ones_out(rows, Report::code_release)?;
     Some(format!(
@@ -200,7 +243,7 @@ fn names_where(rows: &[Row], condition: impl Fn(&Row) -> bool) -> Option<String>
     (!names.is_empty()).then_some(names)
 }
 
-/// If the reports have several values of a property, names those who have the rarest one.
+/// If the reports have several values of a property, names those who lack the commonest one.
 fn odd_ones_out(rows: &[Row], property: fn(&Report) -> &str) -> Option<String> {
     let mut by_value: BTreeMap<&str, Vec<&String>> = BTreeMap::new();
     for row in rows {
@@ -210,8 +253,9 @@ fn odd_ones_out(rows: &[Row], property: fn(&Report) -> &str) -> Option<String> {
             by_value.entry(value).or_default().push(&row.member.name);
         }
     }
-    let fewest = by_value.values().min_by_key(|names| names.len())?;
-    (by_value.len() > 1).then(|| join_names(fewest.iter().copied()))
+    let (&commonest, _) = by_value.iter().max_by_key(|(_, names)| names.len())?;
+    by_value.remove(commonest);
+    (!by_value.is_empty()).then(|| join_names(by_value.into_values().flatten()))
 }
 
 /// A paragraph for each submission without a grade or with a note.

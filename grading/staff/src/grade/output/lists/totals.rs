@@ -6,16 +6,24 @@
 //! ```
 //!
 //! A student may have another name in each assignment, so the results of the other assignments
-//! first have to be matched to this one's class.
+//! first have to be matched to this one's class. Their manual adjustments are applied before that,
+//! among their own students and teams, so that today's teams cannot change who gets one.
 
 use std::collections::BTreeMap;
 
 use super::{Lists, Row, apply_changes, final_points, join_names, resolve_changes};
+use crate::grade::inputs::command;
 use crate::grade::lateness::term::{EarlierResults, OtherAssignment};
-use crate::grade::output::report::Report;
 use crate::grade::output::results::Results;
 use crate::grade::sheet::decimal;
 use crate::grade::students::class::{Class, Member};
+use crate::grade::students::names::Origin;
+
+/// Another assignment, with the students and teams that its own tables have.
+pub(super) struct OtherClass<'a> {
+    pub assignment: &'a OtherAssignment,
+    pub class: Class<'a>,
+}
 
 /// The contents of `term.csv`.
 pub(super) struct TermTable {
@@ -89,22 +97,19 @@ impl Lists<'_> {
         &self,
         results: &Results,
         rows: &[Row],
+        others: &[OtherClass],
         remarks: &mut Vec<String>,
     ) -> TermTable {
-        let others = self.course.term.as_ref().map_or(&[][..], |term| &term.others);
-        let own_column = others.iter().filter(|other| other.is_earlier).count();
-        let (earlier, later) = others.split_at(own_column);
-        let later = self.with_current_penalties(results, earlier, later);
-
         // The class begins with the students of `rows`, and each assignment may append others.
         let mut class = self.course.whole_class(results);
         let mut columns = Vec::new();
-        for other in earlier.iter().chain(&later) {
+        for other in others {
             let scores = scores_in(other, &mut class, remarks);
-            columns.push(Column { title: &other.title, scores });
-            remarks.extend(self.outdated_tables(other));
+            columns.push(Column { title: &other.assignment.title, scores });
+            remarks.extend(self.outdated_tables(other.assignment));
         }
         let scores = rows.iter().map(Score::of).collect();
+        let own_column = others.iter().filter(|other| other.assignment.is_earlier).count();
         columns.insert(own_column, Column { title: self.title, scores });
 
         TermTable::new(&students_of(&class), &columns, self)
@@ -118,29 +123,41 @@ impl Lists<'_> {
         }
         Some(format!(
             "The term file changes the late days or points of {} in {}. To update the tables of \
-             that assignment, run --table --out {}",
+             that assignment, run: {}",
             join_names(other.outdated.iter()),
             other.title,
-            term.results_of(&other.title).display()
+            command::table(term.results_of(&other.title))
         ))
     }
 
-    /// The `later` assignments, with the penalties that follow from the late days used so far.
-    fn with_current_penalties(
-        &self,
-        results: &Results,
-        earlier: &[OtherAssignment],
-        later: &[OtherAssignment],
-    ) -> Vec<OtherAssignment> {
+    /// The other assignments in the order of their deadlines. `later` comes from
+    /// [`Lists::later_assignments`].
+    pub(super) fn other_classes<'a>(&'a self, later: &'a [OtherAssignment]) -> Vec<OtherClass<'a>> {
         let Some(term) = &self.course.term else { return Vec::new() };
         let roster = self.course.roster.as_ref();
+        let earlier = term.others.iter().filter(|other| other.is_earlier);
+        let with_class = |assignment: &'a OtherAssignment| {
+            // Most of a term's assignments may still lie ahead.
+            let is_empty = assignment.results.is_empty() && assignment.by_hand.is_empty();
+            let class = if is_empty { Class::new(None) } else { term.class_of(assignment, roster) };
+            OtherClass { assignment, class }
+        };
+        earlier.chain(later).map(with_class).collect()
+    }
+
+    /// The later assignments, with the penalties that follow from the late days used so far.
+    pub(super) fn later_assignments(&self, results: &Results) -> Vec<OtherAssignment> {
+        let Some(term) = &self.course.term else { return Vec::new() };
+        let roster = self.course.roster.as_ref();
+        let (earlier, later) =
+            term.others.split_at(term.others.partition_point(|other| other.is_earlier));
 
         let mut updated: Vec<OtherAssignment> = Vec::new();
         for other in later {
             let mut before: Vec<_> =
                 earlier.iter().chain(&updated).map(OtherAssignment::as_earlier).collect();
             let reports = results.counted.values().map(|counted| &counted.report).collect();
-            before.push(EarlierResults { title: self.title, reports });
+            before.push(EarlierResults { title: self.title, reports, roster });
             updated.push(term.with_current_penalties(other, before, roster));
         }
         updated
@@ -154,69 +171,76 @@ fn students_of<'a>(class: &'a Class) -> Vec<&'a Member> {
 
 /// The points and late days of each student of the class in another assignment. Authors whom the
 /// class lacks are added to it.
-fn scores_in(other: &OtherAssignment, class: &mut Class, remarks: &mut Vec<String>) -> Vec<Score> {
-    let reports = match_authors(other, class, remarks);
-    let changes = resolve_changes(class, &other.by_hand);
-
-    let mut scores = Vec::new();
-    for member in students_of(class) {
-        let report = reports.get(&member.name).or(reports.get(&member.graded_as)).copied();
-        scores.push(Score {
-            points: apply_changes(&changes, member, report.and_then(final_points)).points,
-            late_days: report.map_or(0, |report| report.late_days),
-        });
-    }
-    scores
+fn scores_in(other: &OtherClass, class: &mut Class, remarks: &mut Vec<String>) -> Vec<Score> {
+    let scores = match_authors(other, class, remarks);
+    let score_of = |member: &Member| {
+        // A result may have been graded under a team's name before the term file had that team.
+        let is_named_after_member = class.members_of(&member.graded_as).contains(&member.graded_as);
+        let of_team = scores.get(&member.graded_as).filter(|_| !is_named_after_member);
+        scores.get(&member.name).or(of_team).copied().unwrap_or_default()
+    };
+    students_of(class).into_iter().map(score_of).collect()
 }
 
-/// An author of a result in another assignment.
+/// A student who has a result in another assignment, or points by hand.
 struct Author<'a> {
     name: &'a String,
-    report: &'a Report,
+    origin: Origin,
+    score: Score,
     /// Whether the name at best resembles one in this class, as `lab2-ada` resembles `lab3-ada`.
     is_guess: bool,
 }
 
-/// The reports of another assignment, by the names that their authors have in `class`.
-fn match_authors<'a>(
-    other: &'a OtherAssignment,
+/// The scores in another assignment, by the names that their authors have in `class`.
+fn match_authors(
+    other: &OtherClass,
     class: &mut Class,
     remarks: &mut Vec<String>,
-) -> BTreeMap<String, &'a Report> {
-    let mut reports = BTreeMap::new();
+) -> BTreeMap<String, Score> {
+    let mut scores = BTreeMap::new();
     let mut guessed = Vec::new();
     let mut unmatched = Vec::new();
-    for Author { name, report, is_guess } in authors_of(other, class) {
-        let matches = class.lookup_from(name, report.origin());
+    for Author { name, origin, score, is_guess } in authors_of(other, class) {
+        let matches = class.lookup_author(name, origin, other.class.roster);
         if let Some(member) = matches.unique()
-            && !reports.contains_key(&member.name)
+            && !scores.contains_key(&member.name)
         {
             if is_guess {
                 guessed.push(name);
             }
-            reports.insert(member.name.clone(), report);
+            scores.insert(member.name.clone(), score);
         } else {
             // Without a roster, an unknown name is just a student who skipped this assignment.
             if class.roster.is_some() || !matches.members.is_empty() {
                 unmatched.push(name);
             }
-            class.add(name, &[], report.origin());
-            reports.entry(name.clone()).or_insert(report);
+            class.add(name, &[], origin);
+            scores.entry(name.clone()).or_insert(score);
         }
     }
 
-    remarks.extend(matching_remarks(&other.title, &guessed, &unmatched));
-    reports
+    remarks.extend(matching_remarks(&other.assignment.title, &guessed, &unmatched));
+    scores
 }
 
-/// The authors of all results. Exact matches come first, so that a guess cannot displace one.
-fn authors_of<'a>(other: &'a OtherAssignment, class: &Class) -> Vec<Author<'a>> {
+/// The authors in another assignment. Exact matches come first, so that no guess displaces one.
+fn authors_of<'a>(other: &'a OtherClass, class: &Class) -> Vec<Author<'a>> {
+    let OtherAssignment { results, by_hand, .. } = other.assignment;
+    let reports = BTreeMap::from_iter(results.iter().map(|report| (&report.name, report)));
+    let changes = resolve_changes(&other.class, by_hand);
+
     let mut authors = Vec::new();
-    for report in &other.results {
-        for name in report.authors() {
-            let is_guess = class.lookup_from(name, report.origin()).is_guess;
-            authors.push(Author { name, report, is_guess });
+    for member in students_of(&other.class) {
+        let report = reports.get(&member.graded_as).copied();
+        let points = apply_changes(&changes, member, report.and_then(final_points)).points;
+        if report.is_none() && points.is_none() {
+            continue;
         }
+
+        let score = Score { points, late_days: report.map_or(0, |report| report.late_days) };
+        let origin = report.map_or(Origin::Other, |report| report.origin());
+        let is_guess = class.lookup_author(&member.name, origin, other.class.roster).is_guess;
+        authors.push(Author { name: &member.name, origin, score, is_guess });
     }
     authors.sort_by_key(|author| author.is_guess);
     authors

@@ -91,6 +91,8 @@ pub struct Report {
     pub digest: String,
     /// The version of this repository, and the hash of the `grade.toml`.
     pub release: String,
+    /// The track of the handout; empty in reports of earlier releases.
+    pub track: String,
 
     // The grade.
     /// The result of the computation at the top of this file.
@@ -179,6 +181,11 @@ impl Report {
     /// The release of the tests: [`Report::release`] without the hash of the grade file.
     pub fn code_release(&self) -> &str {
         self.release.split(", ").next().unwrap_or_default()
+    }
+
+    /// The hash of the grade file, from [`Report::release`].
+    pub fn grade_file_digest(&self) -> &str {
+        self.release.rsplit_once(", ").map_or("", |(_, digest)| digest)
     }
 
     /// Computes the points and the CPU time from the tests.

@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 
 use super::by_hand::Adjusted;
-use super::report::Report;
+use super::report::{Report, Status};
 use crate::grade::lateness::arrival::Arrival;
 use crate::grade::lateness::due::Due;
 pub use counted::Counted;
@@ -169,6 +169,12 @@ impl Results {
         self.current_top_copies.insert(name.to_owned(), adjusted.explanation.clone());
         Ok(())
     }
+}
+
+/// Whether a student's folder has a grading with this number that gave no grade.
+pub fn has_failed(student_folder: &Path, number: u64) -> Result<bool> {
+    let report = read_summary(&grading_folder(student_folder, number))?;
+    Ok(report.is_some_and(|report| report.status != Status::Graded))
 }
 
 /// Whether two reports give the same work a different standing, as after a new extension.

@@ -14,7 +14,8 @@ use crate::grade::lateness::versions::Version;
 use crate::grade::output::report::{Report, Status};
 use crate::grade::scoring::points::Scored;
 
-/// The fields of a [`Report`] from which its points and late days can be recomputed.
+/// The fields of a [`Report`] from which its points and late days can be recomputed, and its
+/// inputs checked.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Summary {
@@ -22,6 +23,11 @@ struct Summary {
     members: Vec<String>,
     state: String,
     digest: String,
+    release: String,
+    track: String,
+    key: String,
+    deadline: Option<u64>,
+    commit_times: Vec<u64>,
     status: Status,
     points: f64,
     max_points: f64,
@@ -50,6 +56,11 @@ impl From<Summary> for Report {
             members: summary.members,
             state: summary.state,
             digest: summary.digest,
+            release: summary.release,
+            track: summary.track,
+            key: summary.key,
+            deadline: summary.deadline,
+            commit_times: summary.commit_times,
             status: summary.status,
             points: summary.points_before_hand.unwrap_or(summary.points),
             max_points: summary.max_points,

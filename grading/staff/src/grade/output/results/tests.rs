@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use super::files::read_report;
 use super::{Counted, Results};
 use crate::grade::course::Course;
-use crate::grade::output::lists::Lists;
+use crate::grade::output::lists::{Lists, Progress};
 use crate::grade::output::report::{Report, Status};
 
 /// A results folder. Each method opens it anew, as a separate command would.
@@ -68,7 +68,7 @@ impl Folder {
 fn write_lists(results: &mut Results) {
     let course = &Course::default();
     let table = results.folder.join("class.csv");
-    Lists { course, title: "", max_points: 0.0, table }.write(results).unwrap();
+    Lists { course, title: "", max_points: 0.0, table }.write(results, Progress::Finished).unwrap();
 }
 
 #[test]
