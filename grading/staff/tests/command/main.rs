@@ -11,6 +11,8 @@ mod cheats;
 mod course;
 #[cfg(unix)]
 mod earlier;
+#[cfg(unix)]
+mod exports;
 #[cfg(target_os = "linux")]
 mod grade;
 #[cfg(unix)]
@@ -22,6 +24,10 @@ mod machine;
 #[cfg(unix)]
 mod mistakes;
 #[cfg(unix)]
+mod office;
+#[cfg(unix)]
+mod outdated;
+#[cfg(unix)]
 mod penalties;
 #[cfg(unix)]
 mod platforms;
@@ -29,6 +35,8 @@ mod platforms;
 mod random_histories;
 #[cfg(unix)]
 mod repository;
+#[cfg(unix)]
+mod sequences;
 #[cfg(unix)]
 mod teams;
 mod workspace;

@@ -17,18 +17,18 @@ const PENALTY_PER_DAY: f64 = 0.1;
 const LAST_DAY_WITH_POINTS: u64 = LAST_FREE_LATE_DAY + 9;
 
 /// A linear congruential generator.
-struct Random {
-    state: u64,
+pub struct Random {
+    pub state: u64,
 }
 
 impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
+    pub fn below(&mut self, bound: u64) -> u64 {
         self.state = self.state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(12_345);
         // The high bits are the most random ones.
         (self.state >> 40) % bound
     }
 
-    fn choose<T: Copy>(&mut self, choices: &[T]) -> T {
+    pub fn choose<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.below(choices.len() as u64) as usize]
     }
 }

@@ -1,0 +1,154 @@
+//! A folder in which a test types the staff's commands into a shell, hundreds of times a minute.
+//!
+//! Two things make that cheap. The folder is a tiny checkout of its own, whose handout has a single
+//! source file. And a script stands in for cargo and rejects every submission, after which we enter
+//! the points into the new reports. So the grader decides for itself what it grades again.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::course::{Course, SERVER};
+use crate::text;
+
+const HANDOUT: &str = "common = []\n[[part]]\nname = '2'\ntitle = 'a server'\n[[layer]]\n\
+                       when = 'all'\nkeep = ['Cargo.toml', 'kvsrv/']\neditable = ['kvsrv/src/']\n";
+
+const MANIFEST: &str =
+    "[workspace]\nmembers = []\ndependencies = {}\n[workspace.package]\nversion = \"0.1.0\"\n";
+
+const CARGO: &str =
+    "#!/bin/sh\nprintf 'error: x\\n --> kvsrv/src/server.rs:1:1\\n' >&2\nexit 101\n";
+
+/// Makes `cargo lab` start the program under test.
+const PRELUDE: &str = r#"cargo() { shift; "$STAFF" "$@" --sandbox none; }"#;
+
+/// Begins a line of `needs-a-look.txt` that has a command.
+pub const PROMPT: &str = "  $ ";
+
+pub struct Office {
+    pub files: Course,
+}
+
+impl Office {
+    pub fn new() -> Office {
+        let files = Course::new();
+        files.write("lab/handout/data/handout.toml", HANDOUT);
+        files.write("Cargo.toml", MANIFEST);
+        files.write("Cargo.lock", "");
+        files.write(SERVER, "// to do\n");
+        files.write(".gitignore", "/target\n/results\n/fresh\n/inbox\n");
+        files.write("target/grade-checked", "");
+        files.write("target/cargo", CARGO);
+        fs::set_permissions(files.path("target/cargo"), Permissions::from_mode(0o755)).unwrap();
+        Office { files }
+    }
+
+    /// Writes a grade file with secret seeds.
+    pub fn write_grade_file(&self, name: &str, title: &str, points: u64) {
+        self.files.write(
+            name,
+            format!("title = '{title}'\nlabs = '2'\n[[item]]\ntests = '2'\npoints = {points}\n"),
+        );
+    }
+
+    /// Runs a line of the shell, which must succeed.
+    #[track_caller]
+    pub fn shell(&self, line: &str) {
+        let mut shell = Command::new("sh");
+        shell.arg("-c").arg(format!("{PRELUDE}; {line}")).current_dir(self.files.path(""));
+        shell
+            .env("STAFF", env!("CARGO_BIN_EXE_staff"))
+            .env("CARGO", self.files.path("target/cargo"));
+        let output = shell.env("GIT_CONFIG_GLOBAL", "/dev/null").output().unwrap();
+        assert!(output.status.success(), "{line}\n{}", text(&output));
+    }
+
+    /// Runs a line that grades, and completes its gradings as if their tests had run.
+    #[track_caller]
+    pub fn grade(&self, line: &str) {
+        self.shell(line);
+
+        let folder = line.split(' ').skip_while(|word| *word != "--out").nth(1).unwrap();
+        let mut has_new_points = false;
+        for student in entries(&self.files.path(folder)) {
+            for grading in entries(&student.join("runs")) {
+                has_new_points |= supply_points(&student, &grading).is_some();
+            }
+        }
+        if has_new_points {
+            self.table(folder);
+            // A line for another assignment ends by updating the tables of its own.
+            if let Some((_, own_folder)) = line.split_once("--table --out ") {
+                self.table(own_folder);
+            }
+        }
+    }
+
+    #[track_caller]
+    pub fn table(&self, folder: &str) {
+        self.shell(&format!("cargo lab grade --table --out {folder}"));
+    }
+
+    pub fn needs_a_look(&self, folder: &str) -> String {
+        self.files.read(&format!("{folder}/needs-a-look.txt"))
+    }
+
+    /// The commands in `needs-a-look.txt`.
+    pub fn commands(&self, folder: &str) -> Vec<String> {
+        self.needs_a_look(folder)
+            .lines()
+            .filter_map(|line| line.strip_prefix(PROMPT))
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// The rows of a CSV file with its header, or none if there is no such file.
+    pub fn rows(&self, name: &str) -> Vec<Vec<String>> {
+        let bytes = fs::read(self.files.path(name)).unwrap_or_default();
+        let reader = csv::ReaderBuilder::new().has_headers(false).from_reader(&bytes[..]);
+        reader.into_records().map(|row| row.unwrap().iter().map(str::to_owned).collect()).collect()
+    }
+}
+
+fn entries(folder: &Path) -> Vec<PathBuf> {
+    fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path()).collect()
+}
+
+/// Completes a grading that has failed to build, and returns what it earns.
+///
+/// The text of [`SERVER`] is a percentage, and any other text really does not build. Work below
+/// 50 % is flaky, so its points also depend on the key.
+fn supply_points(student: &Path, grading: &Path) -> Option<f64> {
+    let path = grading.join("report.json");
+    let text = fs::read_to_string(&path).ok().filter(|text| text.contains("\"unbuilt\""))?;
+    let mut report: Value = serde_json::from_str(&text).unwrap();
+    let source = fs::read_to_string(grading.join("submission").join(SERVER)).unwrap();
+    let mut percent: f64 = source.trim().parse().ok()?;
+    if percent < 50.0 {
+        percent += f64::from(report["key"].as_str().unwrap().as_bytes()[0] % 16);
+    }
+
+    if grading.join("versions").exists() {
+        for version in report["versions"].as_array_mut().unwrap() {
+            if let Some(earned) =
+                supply_points(student, &student.join(version["folder"].as_str().unwrap()))
+            {
+                version["status"] = "graded".into();
+                version["earned"] = earned.into();
+            }
+        }
+    }
+
+    let earned = report["max_points"].as_f64().unwrap() * percent / 100.0;
+    let points = earned * (1.0 - report["late_cost"].as_f64().unwrap());
+    report["status"] = "graded".into();
+    report["problem"] = "".into();
+    report["points"] = ((points * 1e4).round() / 1e4).into();
+    report["points_before_late"] = earned.into();
+    fs::write(path, report.to_string()).unwrap();
+    Some(earned)
+}
