@@ -13,6 +13,8 @@ mod cheats;
 mod course;
 #[cfg(unix)]
 mod earlier;
+#[cfg(unix)]
+mod exports;
 #[cfg(target_os = "linux")]
 mod grade;
 #[cfg(unix)]
@@ -26,6 +28,10 @@ mod machine;
 #[cfg(unix)]
 mod mistakes;
 #[cfg(unix)]
+mod office;
+#[cfg(unix)]
+mod outdated;
+#[cfg(unix)]
 mod penalties;
 #[cfg(unix)]
 mod platforms;
@@ -33,6 +39,8 @@ mod platforms;
 mod random_histories;
 #[cfg(unix)]
 mod repository;
+#[cfg(unix)]
+mod sequences;
 #[cfg(unix)]
 mod teams;
 mod workspace;

@@ -185,6 +185,10 @@ impl Location {
 
 /// Resolves a path. A dangling link affects only one student, so it is not an error here.
 fn follow_links(path: &Path) -> Result<PathBuf> {
+    // Resolving takes a system call for each folder of the path, and most uploads need none.
+    if path.file_name().is_some() && path.exists() {
+        return Ok(path.to_owned());
+    }
     match path.canonicalize() {
         Err(_) if path.is_symlink() => Ok(path.to_owned()),
         target => target.with_context(|| format!("cannot read {}", path.display())),
@@ -259,12 +263,7 @@ fn team_of(upload: &Upload, teams: &Class) -> Option<Owner> {
     let author = matches.unique()?;
     let team = &author.graded_as;
 
-    let members = teams
-        .members
-        .iter()
-        .filter(|member| member.graded_as == *team && !member.is_team)
-        .map(|member| member.name.clone())
-        .collect();
+    let members = teams.members_of(team).to_vec();
     let guess = matches.is_guess.then(|| {
         format!(
             "{} is assumed to be {} of the team {team} in the term file.",

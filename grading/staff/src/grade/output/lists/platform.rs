@@ -13,6 +13,7 @@ use crate::grade::students::roster::{Person, Roster};
 #[derive(Clone, Copy)]
 struct RowWithTotal<'a> {
     row: &'a Row<'a>,
+    max_points: f64,
     total: f64,
 }
 
@@ -29,7 +30,11 @@ impl Lists<'_> {
         let mut by_person = vec![Vec::new(); roster.people.len()];
         for (row, &total) in rows.iter().zip(totals) {
             if let Some(position) = row.member.person {
-                by_person[position].push(RowWithTotal { row, total });
+                by_person[position].push(RowWithTotal {
+                    row,
+                    max_points: self.max_points_of(row),
+                    total,
+                });
             }
         }
 
@@ -43,7 +48,7 @@ impl Lists<'_> {
             title: self.title,
             max_points: self.max_points,
             target: self.course.target(),
-            evidence: self.evidence(roster, rows),
+            evidence: self.evidence(roster, rows, remarks),
             grades: &grades,
         };
         gradebook.rows(remarks)
@@ -51,12 +56,29 @@ impl Lists<'_> {
 
     /// What shows that the roster was exported for this assignment. Platforms put a submission's
     /// number both into its file name and into the roster, so a single mismatch disproves it.
-    fn evidence(&self, roster: &Roster, rows: &[Row]) -> Evidence {
-        let comparisons: Vec<bool> =
-            rows.iter().filter_map(|row| arrival::has_same_number(roster, row.report()?)).collect();
-        if comparisons.contains(&false) {
+    fn evidence(&self, roster: &Roster, rows: &[Row], remarks: &mut Vec<String>) -> Evidence {
+        let mut has_match = false;
+        let mut mismatches = Vec::new();
+        for row in rows {
+            match row.report().and_then(|report| arrival::has_same_number(roster, report)) {
+                Some(true) => has_match = true,
+                Some(false) => mismatches.push(&row.member.name),
+                None => {}
+            }
+        }
+
+        // Gradescope gives each new attempt a new number.
+        if has_match && !mismatches.is_empty() {
+            remarks.push(format!(
+                "The roster describes other submissions than those that were graded, so its times \
+                 are ignored for: {}. Download both again, and grade with --new.",
+                join_names(mismatches.iter().copied())
+            ));
+        }
+
+        if !mismatches.is_empty() {
             Evidence::OtherNumbers
-        } else if !comparisons.is_empty() {
+        } else if has_match {
             Evidence::SameNumbers
         } else if self.course.has_own_roster() {
             Evidence::Given
@@ -69,7 +91,11 @@ impl Lists<'_> {
 /// The grades of a student. If she has several results, the staff has to decide which one counts.
 fn grades_of(person: &Person, results: &[RowWithTotal], remarks: &mut Vec<String>) -> Grades {
     if let [only] = results {
-        return Grades { points: only.row.adjusted.points, total: decimal(Some(only.total)) };
+        return Grades {
+            points: only.row.adjusted.points,
+            max_points: only.max_points,
+            total: decimal(Some(only.total)),
+        };
     }
 
     remarks.push(format!(

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use super::files::read_report;
 use super::{Counted, Results};
 use crate::grade::course::Course;
-use crate::grade::output::lists::Lists;
+use crate::grade::output::lists::{Lists, Progress};
 use crate::grade::output::report::{Report, Status};
 
 /// A results folder. Each method opens it anew, as a separate command would.
@@ -36,7 +36,14 @@ impl Folder {
         fs::write(grading.join("output/a.txt"), points.to_string()).unwrap();
 
         let problem = if status == Status::Graded { "" } else { "a reason" }.to_owned();
-        let report = Report { name: name.to_owned(), status, points, problem, ..Report::default() };
+        let report = Report {
+            name: name.to_owned(),
+            status,
+            points,
+            max_points: 10.0,
+            problem,
+            ..Report::default()
+        };
         report.write(&grading).unwrap();
         results.end_grading(name).unwrap();
         write_lists(&mut results);
@@ -61,7 +68,7 @@ impl Folder {
 fn write_lists(results: &mut Results) {
     let course = &Course::default();
     let table = results.folder.join("class.csv");
-    Lists { course, title: "", max_points: 0.0, table }.write(results).unwrap();
+    Lists { course, title: "", max_points: 0.0, table }.write(results, Progress::Finished).unwrap();
 }
 
 #[test]
@@ -116,7 +123,7 @@ fn a_rejection_takes_no_grade_away_but_is_listed_for_review() {
 ada (grading 2): rejected
     a reason
   The student should correct these lines, check with `cargo lab check`, and send it again.
-  Until then, an earlier grading counts: 3.00 of 0.00 points
+  Until then, an earlier grading counts: 3.00 of 10.00 points
 
 Grading did not finish for these, so grade them again: eve
 ";

@@ -9,7 +9,8 @@ mod keys;
 mod lookup;
 mod person;
 
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
@@ -37,10 +38,14 @@ pub struct Roster {
     pub points_possible: Vec<String>,
     /// Its columns, if it is a grading worksheet of Moodle.
     pub worksheet: Option<Worksheet>,
+    /// The names of a worksheet's optional columns that we cannot write back as Moodle sent them.
+    pub altered_columns: BTreeSet<String>,
     /// The column names in lower case, with only their letters and digits ([`fold`]).
     folded_header: Vec<String>,
     /// Maps each lookup key to the indices of the students who have it, in ascending order.
     index: BTreeMap<Key, Vec<usize>>,
+    /// The answers of [`Roster::find`], which is asked many times for each name of the class.
+    found: RefCell<BTreeMap<String, Vec<usize>>>,
 }
 
 impl Roster {
@@ -49,21 +54,28 @@ impl Roster {
     /// # Errors
     /// If it has no students, or two who cannot be told apart. The text names the line.
     pub fn read(path: &Path) -> Result<Roster> {
-        let roster = sheet::read_text(path).and_then(|text| Roster::parse(&text));
+        let roster = sheet::decode(path).and_then(|text| Roster::parse(&text));
         roster.with_context(|| format!("the roster {}", path.display()))
     }
 
     pub fn parse(text: &str) -> Result<Roster> {
-        let sheet = find_table(text)?;
-        let worksheet = as_worksheet(&sheet);
-        let mut roster = Roster {
-            columns: columns::identify(&sheet, worksheet.as_ref()),
-            folded_header: sheet.header.iter().map(|cell| fold(cell)).collect(),
-            header: sheet.header,
-            worksheet,
-            ..Roster::default()
-        };
-        roster.is_canvas = roster.has_canvas_header();
+        let mut sheet = find_table(&sheet::normalise(text))?;
+        let file_header = sheet.header.clone();
+        // Platforms are recognised by the positions of their columns, which an alias may shift.
+        if let Some(reordered) = columns::with_added_columns_last(&sheet) {
+            let candidate = Roster::with_columns_of(&reordered);
+            if candidate.is_canvas || candidate.worksheet.is_some() {
+                sheet = reordered;
+            }
+        }
+
+        let mut roster = Roster::with_columns_of(&sheet);
+        if let Some(worksheet) = &roster.worksheet {
+            let in_file =
+                |&column: &usize| file_header.iter().position(|name| *name == sheet.header[column]);
+            let optional: Vec<usize> = worksheet.optional.iter().filter_map(in_file).collect();
+            roster.altered_columns = sheet::altered_columns(text, &file_header, &optional)?;
+        }
         if let Some(row) = sheet.rows.iter().rfind(|row| fold(&row.cells[0]) == POINTS_POSSIBLE) {
             roster.points_possible.clone_from(&row.cells);
         }
@@ -74,6 +86,20 @@ impl Roster {
         }
         roster.index_people();
         Ok(roster)
+    }
+
+    /// A roster that knows its platform and its columns, but has no students yet.
+    fn with_columns_of(sheet: &Sheet) -> Roster {
+        let worksheet = as_worksheet(sheet);
+        let mut roster = Roster {
+            columns: columns::identify(sheet, worksheet.as_ref()),
+            folded_header: sheet.header.iter().map(|cell| fold(cell)).collect(),
+            header: sheet.header.clone(),
+            worksheet,
+            ..Roster::default()
+        };
+        roster.is_canvas = roster.has_canvas_header();
+        roster
     }
 
     /// Whether the header is `Student,ID,…,Section` or `LastName,FirstName,ID,…,Section`.
@@ -204,6 +230,14 @@ mod tests {
     }
 
     #[test]
+    fn a_student_may_be_in_several_sections() {
+        let text = "name,login,section,alias\nAda,ab,1,\nEve,ea,1,\nAda,ab,2,lovelace\nAda,AB,3,\n";
+        let roster = Roster::parse(text).unwrap();
+        assert_eq!(roster.people.len(), 2);
+        assert_eq!(["Ada", "lovelace"].map(|name| keys(&roster, name)), ["ab", "ab"]);
+    }
+
+    #[test]
     fn no_student_is_taken_for_a_comment_or_a_sum() {
         let roster =
             Roster::parse("id,name\n# by section\n#1,Al Ng\n2.0,Sum Wong\n2,Total").unwrap();
@@ -226,6 +260,7 @@ mod tests {
             ("Ada Byron\nEve Adams\n", "no header"),
             ("name,login\n", "no students"),
             ("name,login\nAda,a\nAl,A\n", "lines 2 and 3"),
+            ("name,login,id\nWei Li,wl,1\nWei Li,wl,2\n", "lines 2 and 3"),
             ("name,room\nWei Li,1\nWei Li,2\n", "lines 2 and 3"),
             ("name,id\nAda,1.23E+11\n", "line 2: a spreadsheet has rounded"),
         ] {
