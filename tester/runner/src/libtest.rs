@@ -58,11 +58,11 @@ pub(crate) fn caller_of(marker: &str) -> Caller {
 }
 
 /// Starts this program again with `--list`, which prints the paths of the tests that its arguments
-/// select, and runs none. Returns `None` if it is no test program.
+/// select, and runs none. Returns `None` if it does not use libtest.
 fn list_selected_tests() -> Option<Vec<String>> {
     let program = env::current_exe().ok()?;
-    // A harness that ignores `--list` must not start itself for ever.
-    if !is_test_program(&program) || has_argument("--list") {
+    // Any other harness might ignore `--list`, and do all its work a second time.
+    if has_argument("--list") || !contains_libtest(&program) {
         return None;
     }
 
@@ -71,11 +71,13 @@ fn list_selected_tests() -> Option<Vec<String>> {
     Some(text.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
 }
 
-/// Cargo runs tests under a name with a hash, as in `lab-0123456789abcdef`, but not other programs.
-fn is_test_program(program: &Path) -> bool {
-    let name = program.file_stem().unwrap_or_default().to_string_lossy();
-    name.rsplit_once('-')
-        .is_some_and(|(_, hash)| hash.len() == 16 && hash.chars().all(|c| c.is_ascii_hexdigit()))
+/// Whether the program contains libtest, whose help names the variable below. A file's name cannot
+/// tell, because cargo names a test with `harness = false` like any other.
+fn contains_libtest(program: &Path) -> bool {
+    // In capitals, this line would itself put the name into every program.
+    let variable = "rust_test_shuffle_seed".to_uppercase();
+    let bytes = std::fs::read(program).unwrap_or_default();
+    memchr::memmem::find(&bytes, variable.as_bytes()).is_some()
 }
 
 /// The package of this program, if cargo or nextest has started it. They do so in the package's
