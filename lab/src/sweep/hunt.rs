@@ -129,11 +129,14 @@ impl Search {
             }
             self.count(&turn);
 
+            // Up to release 0.1.12 no variables were recorded, so their absence proves nothing.
+            let needs_other_variables = !failure.variables.is_empty()
+                && failure.variables != runner::ServerVariables::from_env();
             match (turn.failures.first(), fixed) {
                 (Some(again), None) => println!("STILL FAILS {}", again.line()),
                 (Some(again), Some(code)) => println!("REGRESSION since {code}: {}", again.line()),
                 (None, Some(_)) => {}
-                (None, None) if failure.variables != runner::ServerVariables::from_env() => {
+                (None, None) if needs_other_variables => {
                     let Failure { variables, .. } = failure;
                     println!(
                         "found with other variables, so still open: {variables}{}",
