@@ -108,7 +108,8 @@ impl Sequence<'_> {
             _ => {
                 let student = self.term.random.choose(&STUDENTS);
                 format!(
-                    "cargo lab grade --again {student} --out results/{name} --secret @{name}.key || true"
+                    "cargo lab grade --again {student} --out results/{name} --secret @{name}.key \
+                     || true"
                 )
             }
         };
