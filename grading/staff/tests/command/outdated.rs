@@ -47,6 +47,54 @@ fn comments_repairs_and_tidying_up_outdate_nothing() {
 }
 
 #[test]
+fn a_second_download_outdates_only_the_uploads_that_differ() {
+    let office = office("");
+    grade(&office, "A", "inbox/*");
+    office.files.write(&format!("inbox/bob/{SERVER}"), "099");
+    office.shell("touch -t 202001010000 inbox/*/kvsrv/src/server.rs");
+    office.table(RESULTS);
+    assert!(office.needs_a_look(RESULTS).contains("since they were graded: bob."));
+}
+
+#[test]
+fn a_repair_does_not_hide_newer_work() {
+    let office = office("");
+    grade(&office, "A", "inbox/*");
+    office.files.write(&format!("repaired/ada/{SERVER}"), "90");
+    grade(&office, "A", "repaired/ada");
+    office.files.write(&format!("inbox/ada/{SERVER}"), "95");
+    office.table(RESULTS);
+    assert!(office.needs_a_look(RESULTS).contains("since they were graded: ada."));
+
+    grade(&office, "A", "inbox/ada");
+    assert_is_current(&office);
+}
+
+#[test]
+fn skipping_the_next_assignment_does_not_withdraw_a_result() {
+    let office = office("");
+    office.files.write(&format!("by-mail/kim/{SERVER}"), "90");
+    grade(&office, "A", "inbox/* by-mail/kim");
+    office.shell("rm -r inbox/bob");
+    grade(&office, "B", "inbox/*");
+    assert_is_current(&office);
+}
+
+#[test]
+fn a_repository_that_cannot_be_cloned_needs_no_new_key() {
+    let office = office("");
+    let url = office.files.path("missing.git");
+    office.files.write("roster.csv", format!("login,repository\nkim,{}\n", url.display()));
+    office.write_grade_file("grade.toml", "A", 100);
+    office.shell(
+        "cargo lab grade --points grade.toml --secret @key --roster roster.csv --collect clones \
+         --out results/A",
+    );
+    office.files.write("key", "fedcba9876543210");
+    assert_is_current(&office);
+}
+
+#[test]
 fn the_next_assignment_may_reuse_the_names_of_files_and_teams() {
     let office = office("[teams]\nred = ['ada', 'kim']");
     office.files.write("results/A/by-hand.csv", "name,add,set,reason\nred,-30,,copied\n");

@@ -115,8 +115,8 @@ struct Check<'a> {
     entries: BTreeMap<String, Entry>,
     /// The name of each upload's entry, by the upload's path.
     owners: BTreeMap<String, String>,
-    /// Whether most results have lost their uploads, as when the staff has tidied up. A single loss
-    /// then means nothing.
+    /// Whether most results have lost their uploads, as when the staff has tidied up or reused the
+    /// inbox. A single loss then means nothing.
     is_cleared: bool,
     grade_file: Option<CurrentGradeFile>,
     /// The hashes of the grade files that were used, and have other settings than `grade_file`.
@@ -136,10 +136,10 @@ impl<'a> Check<'a> {
         for (name, entry) in &entries {
             owners.extend(paths_of(entry).map(|path| (path, name.clone())));
         }
-        let deleted = assignment
+        let lost = assignment
             .reports
             .keys()
-            .filter(|name| !entries.contains_key(**name) && assignment.is_deleted(name))
+            .filter(|name| !entries.contains_key(**name) && assignment.had_uploads(name))
             .count();
 
         let grade_file = assignment.inputs.grade_file();
@@ -147,7 +147,7 @@ impl<'a> Check<'a> {
         Ok(Check {
             assignment,
             teams,
-            is_cleared: deleted > entries.len(),
+            is_cleared: lost > entries.len(),
             entries,
             owners,
             grade_file,
@@ -167,6 +167,12 @@ impl<'a> Check<'a> {
         if report.status == Status::Unfinished {
             return Ok(self.assignment.lists_unfinished.then_some(Reason::Unfinished));
         }
+        // There is nothing to grade again, as for a repository that could not be cloned. Only the
+        // maximum still matters, for points that the staff sets by hand.
+        if report.status == Status::Unreadable && entry.is_none() && !self.has_other_maximum(report)
+        {
+            return Ok(None);
+        }
 
         let reason = self.uploads_reason(name, entry)?.or_else(|| self.scoring_reason(report));
         Ok(reason.or_else(|| self.lateness_reason(name, report)))
@@ -176,7 +182,7 @@ impl<'a> Check<'a> {
         let uploads = &self.assignment.inputs.uploads;
         let Some(record) = uploads.record(name) else { return Ok(None) };
         if let Some(entry) = entry
-            && uploads.stamps_of(entry)? != record.stamps
+            && uploads.stamps_of(name, entry)? != record.stamps
         {
             return Ok(Some(Reason::Uploads));
         }
@@ -239,12 +245,18 @@ impl<'a> Check<'a> {
         let differs = |recorded: &str, current: &str| !recorded.is_empty() && recorded != current;
         let grade_file = self.grade_file.as_ref()?;
         if self.other_grade_files.contains(report.grade_file_digest())
-            || (report.max_points - grade_file.max_points).abs() > POINTS_TOLERANCE
+            || self.has_other_maximum(report)
             || differs(&report.track, &grade_file.track)
         {
             return Some(Reason::GradeFile);
         }
         differs(&report.key, &self.key.as_ref()?.fingerprint).then_some(Reason::Key)
+    }
+
+    fn has_other_maximum(&self, report: &Report) -> bool {
+        let grade_file = self.grade_file.as_ref();
+        grade_file
+            .is_some_and(|file| (report.max_points - file.max_points).abs() > POINTS_TOLERANCE)
     }
 
     /// Checks what the term file and the roster have decided at the time of grading.
@@ -369,7 +381,7 @@ impl<'a> Check<'a> {
             words.extend(["--roster", ROSTER].map(str::to_owned));
         }
 
-        // An upload with a new stamp often has the same files, which need no second test.
+        // An upload with a new stamp often has the same graded files, which need no second test.
         if reason == Reason::Uploads {
             words.push("--new".to_owned());
         }
@@ -406,6 +418,10 @@ impl Assignment<'_> {
         let mut uploads = inbox::list(&paths, self.folder, graded.roster)?;
         uploads.retain(|upload| !remembered.is_replaced(upload));
         Ok(inbox::group_by_owner(uploads, teams, graded))
+    }
+
+    fn had_uploads(&self, name: &str) -> bool {
+        self.inputs.uploads.record(name).is_some_and(|record| !record.stamps.is_empty())
     }
 
     fn is_deleted(&self, name: &str) -> bool {

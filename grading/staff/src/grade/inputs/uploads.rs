@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use super::{absolute_text, stamp};
+use super::absolute_text;
+use super::stamp::{self, Stamp};
 use crate::grade::students::inbox::{Entry, Upload};
 
 /// The uploads of one assignment. Paths are absolute.
@@ -21,8 +22,8 @@ pub struct Uploads {
     records: BTreeMap<String, Record>,
     inboxes: BTreeSet<String>,
     /// The uploads in whose place the staff has given one from another folder, such as a repaired
-    /// copy. They are ignored until a command names them again.
-    replaced: BTreeSet<String>,
+    /// copy. They are ignored until they change, or a command names them again.
+    replaced: BTreeMap<String, Stamp>,
     /// See [`stamp::of`].
     crates: BTreeSet<String>,
 }
@@ -31,7 +32,7 @@ pub struct Uploads {
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Record {
     /// The stamp of each, by its path.
-    pub stamps: BTreeMap<String, u64>,
+    pub stamps: BTreeMap<String, Stamp>,
     pub state: State,
 }
 
@@ -64,18 +65,20 @@ impl Uploads {
 
         let mut in_use = BTreeSet::new();
         for (name, entry) in entries {
-            let stamps = self.stamps_of(entry)?;
+            let stamps = self.stamps_of(name, entry)?;
             in_use.extend(stamps.keys().cloned());
 
             let record = self.records.entry(name.clone()).or_default();
             if record.stamps != stamps {
-                let is_elsewhere =
-                    |old: &&String| stamps.keys().all(|new| parent(new) != parent(old));
-                self.replaced.extend(record.stamps.keys().filter(is_elsewhere).cloned());
-                *record = Record { stamps, state: State::Untested };
+                record.state = State::Untested;
+            }
+            for (old, stamp) in std::mem::replace(&mut record.stamps, stamps) {
+                if record.stamps.keys().all(|new| parent(new) != parent(&old)) {
+                    self.replaced.insert(old, stamp);
+                }
             }
         }
-        self.replaced.retain(|path| !in_use.contains(path));
+        self.replaced.retain(|path, _| !in_use.contains(path));
         Ok(())
     }
 
@@ -93,11 +96,13 @@ impl Uploads {
     }
 
     /// The present stamps of an entry's uploads. A repository that could not be cloned has none.
-    pub(super) fn stamps_of(&self, entry: &Entry) -> Result<BTreeMap<String, u64>> {
+    pub(super) fn stamps_of(&self, name: &str, entry: &Entry) -> Result<BTreeMap<String, Stamp>> {
         let mut stamps = BTreeMap::new();
         for upload in &entry.uploads {
-            if let Some(stamp) = stamp::of(upload, &self.crates) {
-                stamps.insert(absolute_text(&upload.path)?, stamp);
+            let path = absolute_text(&upload.path)?;
+            let known = self.record(name).and_then(|record| record.stamps.get(&path));
+            if let Some(stamp) = stamp::of(upload, &self.crates, known) {
+                stamps.insert(path, stamp);
             }
         }
         Ok(stamps)
@@ -136,7 +141,8 @@ impl Uploads {
     }
 
     pub(super) fn is_replaced(&self, upload: &Upload) -> bool {
-        self.replaced.contains(&*upload.path.to_string_lossy())
+        let known = self.replaced.get(&*upload.path.to_string_lossy());
+        known.is_some() && stamp::of(upload, &self.crates, known).as_ref() == known
     }
 }
 
