@@ -44,11 +44,16 @@ fn the_tests_of_the_lock_and_no_others_count_for_it() {
     let root = handout::root().unwrap();
     for name in handout::tracked(&root).unwrap() {
         let Some(module) = name.strip_prefix("kvsrv/tests/lab/") else { continue };
+        // No handout has these tests, so they earn no points.
+        if module.starts_with("library/") {
+            continue;
+        }
+
         let source = std::fs::read_to_string(root.join(&name)).unwrap();
         for test in source.split("#[test]").skip(1) {
             let function = test.split('(').next().unwrap();
             let is_selected = module.contains("lock") || function.contains("lock");
-            assert_eq!(is_selected, source.contains("Lock::new"), "{name}: {function}");
+            assert_eq!(is_selected, source.contains("Lock::"), "{name}: {function}");
         }
     }
 }
