@@ -1,10 +1,12 @@
 //! Checks that the diffs which the manual shows still apply. `scripts/book.py` checks the links.
 //!
 //! Tutorials ask the reader to edit a file, and show the edit in a `diff` block. Those blocks have
-//! no line numbers, so a hunk applies if the file contains its context and its removed lines.
+//! no line numbers, so a hunk applies if the file contains its context and its removed lines, once
+//! the page's earlier hunks have been applied.
 //!
 //! This test is next to the test of `maintenance/figure-2.md`, in the crate that compiles fastest.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -17,6 +19,8 @@ struct Hunk {
     file: String,
     /// The lines that the file must have before the change.
     old_text: String,
+    /// The lines that take their place.
+    new_text: String,
 }
 
 #[test]
@@ -27,11 +31,16 @@ fn every_shown_change_fits_the_code() {
     for page in markdown_files(&workspace.join("docs")) {
         let text = fs::read_to_string(&page).expect("a page is text");
         let page = page.display();
-        for Hunk { file, old_text } in diff_blocks(&text).flat_map(parse_hunks) {
-            let code = fs::read_to_string(workspace.join(undo_tutorial_rename(&file)))
-                .unwrap_or_else(|error| panic!("{page}: {file}: {error}"));
-            let applies = code.contains(undo_tutorial_rename(&old_text).trim_end());
-            assert!(applies, "{page}: these lines are not in {file}:\n{old_text}");
+        let mut edited_files = BTreeMap::new();
+        for Hunk { file, old_text, new_text } in diff_blocks(&text).flat_map(parse_hunks) {
+            let code = edited_files.entry(file.clone()).or_insert_with(|| {
+                fs::read_to_string(workspace.join(undo_tutorial_rename(&file)))
+                    .unwrap_or_else(|error| panic!("{page}: {file}: {error}"))
+            });
+
+            let old_code = undo_tutorial_rename(old_text.trim_end());
+            assert!(code.contains(&old_code), "{page}: these lines are not in {file}:\n{old_text}");
+            *code = code.replacen(&old_code, &undo_tutorial_rename(new_text.trim_end()), 1);
             checked += 1;
         }
     }
@@ -73,19 +82,27 @@ fn parse_hunks(diff: &str) -> Vec<Hunk> {
     let mut hunks = Vec::new();
     let mut file = "";
     let mut old_text = String::new();
+    let mut new_text = String::new();
 
     // An additional separator ends the last hunk.
     for line in diff.lines().chain([HUNK_SEPARATOR]) {
         if let Some(name) = line.strip_prefix("--- a/") {
             file = name;
         } else if line.starts_with(HUNK_SEPARATOR) {
+            let old_text = std::mem::take(&mut old_text);
+            let new_text = std::mem::take(&mut new_text);
             if !old_text.trim().is_empty() {
-                hunks.push(Hunk { file: file.to_owned(), old_text: std::mem::take(&mut old_text) });
+                hunks.push(Hunk { file: file.to_owned(), old_text, new_text });
             }
-        } else if !line.starts_with('+') {
-            // Skip the marker. An editor may have stripped that of an empty context line.
-            old_text.push_str(line.get(1..).unwrap_or_default());
-            old_text.push('\n');
+        } else if !line.starts_with("+++ b/") {
+            // The first column marks a line as removed, added or context.
+            let code = format!("{}\n", line.get(1..).unwrap_or_default());
+            if !line.starts_with('+') {
+                old_text += &code;
+            }
+            if !line.starts_with('-') {
+                new_text += &code;
+            }
         }
     }
     hunks
