@@ -29,6 +29,13 @@ fn the_way_to_a_grade_does_not_change_it() {
     }
 }
 
+/// Under this seed, two students form a team and a third one's upload is withdrawn. The grader took
+/// all three results for the remains of a deleted inbox, and kept the third grade in silence.
+#[test]
+fn a_new_team_does_not_hide_a_withdrawn_upload() {
+    check_sequence(140);
+}
+
 // Two tests, so that they can run at the same time.
 #[test]
 #[ignore = "endurance"]

@@ -136,10 +136,13 @@ impl<'a> Check<'a> {
         for (name, entry) in &entries {
             owners.extend(paths_of(entry).map(|path| (path, name.clone())));
         }
+        // Uploads that now have another owner, such as a new team, are not lost.
         let lost = assignment
             .reports
             .keys()
-            .filter(|name| !entries.contains_key(**name) && assignment.had_uploads(name))
+            .filter(|name| {
+                !entries.contains_key(**name) && assignment.has_lost_uploads(name, &owners)
+            })
             .count();
 
         let grade_file = assignment.inputs.grade_file();
@@ -420,8 +423,10 @@ impl Assignment<'_> {
         Ok(inbox::group_by_owner(uploads, teams, graded))
     }
 
-    fn had_uploads(&self, name: &str) -> bool {
-        self.inputs.uploads.record(name).is_some_and(|record| !record.stamps.is_empty())
+    /// Whether a result had uploads, and none of their paths has an owner now.
+    fn has_lost_uploads(&self, name: &str, owners: &BTreeMap<String, String>) -> bool {
+        let Some(record) = self.inputs.uploads.record(name) else { return false };
+        !record.stamps.is_empty() && !record.stamps.keys().any(|path| owners.contains_key(path))
     }
 
     fn is_deleted(&self, name: &str) -> bool {
