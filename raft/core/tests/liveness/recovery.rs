@@ -193,3 +193,18 @@ fn the_permission_to_end_a_recovery_lapses_with_its_term() {
     server.receive(heartbeat(T2).after(2, T1));
     assert_eq!(server.node.past(), Past::Recovering);
 }
+
+/// With group commit, the disk can jump past the index that the permission names.
+#[test]
+fn a_recovery_ends_although_one_write_has_saved_more_than_it_needs() {
+    let config = Config { delayed_saves: true, ..Config::new(S0, 3) };
+    let mut server = TestServer::start(config, Saved::default());
+    server.wait(MAX_ELECTION_TIMEOUT);
+    let nonce = nonce_in(&server.receive(append(T1).entries(&[1])));
+    server.receive(with_permission(heartbeat(T1).after(1, T1), nonce, index(1)));
+
+    let second_entry = server.receive(append(T1).after(1, T1).entries(&[1]));
+    server.complete_save(&second_entry);
+    server.receive(heartbeat(T1).after(2, T1));
+    assert_eq!(server.node.past(), Past::Member);
+}
