@@ -181,6 +181,9 @@ fn a_lost_header_is_not_a_fresh_start() {
     let disk = used_disk();
     disk.write(Write { header: Some(Vec::new()), ..Write::default() }).unwrap();
     assert!(matches!(start_error(&disk), CorruptState::NoHeader { records: USED_RECORDS }));
+
+    let single_record = with_records(&disk, disk.records().into_iter().take(1).collect());
+    assert!(matches!(start_error(&single_record), CorruptState::NoHeader { records: 1 }));
 }
 
 /// The records begin after index 10, but the snapshot of the first ten is gone.

@@ -1,6 +1,6 @@
 //! The only voter of a group becomes its leader without waiting for anything, not even for its new
 //! term to reach the disk. Until the term is saved, it must hide it from its learners, which are
-//! the members that receive the log but do not vote.
+//! the members that receive the log but do not vote. Its own disk alone decides what is committed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,7 +9,7 @@ use std::time::Duration;
 use labrpc::{ClientEnd, Network, Server};
 use labrt::{Content, Medium, Persister, Write, WriteError, sleep};
 use raft::consensus::{Member, MemberKind};
-use raft::{Change, Directory, Options, Raft, ServerId, Tuning};
+use raft::{Change, ChangeError, Directory, Options, Raft, ServerId, Tuning};
 
 use crate::support::{self, ANY_SEED, simulate, wait_to_lead};
 
@@ -101,4 +101,41 @@ fn a_learner_gets_nothing_of_a_term_that_is_not_saved() {
         sleep(CATCH_UP_TIME);
         assert_eq!(learner_log_end().index, proposed.index);
     });
+}
+
+/// The outcome of adding a learner within [`CATCH_UP_TIME`], if the disk hangs for `hang_time`. A
+/// command before the change occupies the disk, so that the change and the next command share one
+/// write, and the commit index skips the change's entry.
+fn add_learner_between_commands(hang_time: Duration) -> Result<(), ChangeError> {
+    const MOMENT: Duration = Duration::from_millis(10);
+
+    simulate(ANY_SEED, move || {
+        let network = Network::new();
+        let ends = support::connect_to_peers(&network, VOTER, 2);
+        let disk = Persister::new();
+        let voter = start(&network, &ends, VOTER, &disk);
+        wait_to_lead(&voter);
+        voter.propose("first of the term").unwrap();
+
+        disk.set_hanging(true);
+        voter.propose("before").unwrap();
+        sleep(MOMENT);
+        let add = Change::Add { id: ServerId::new(LEARNER as u32), address: String::new() };
+        let leader = voter.clone();
+        let change = labrt::spawn(move || leader.change_members(&add, CATCH_UP_TIME));
+        sleep(MOMENT);
+        voter.propose("after").unwrap();
+
+        sleep(hang_time);
+        disk.set_hanging(false);
+        let outcome = change.join().unwrap();
+        voter.kill();
+        outcome
+    })
+}
+
+#[test]
+fn a_change_succeeds_exactly_if_it_is_saved_in_time() {
+    assert_eq!(add_learner_between_commands(CATCH_UP_TIME / 10), Ok(()));
+    assert_eq!(add_learner_between_commands(2 * CATCH_UP_TIME), Err(ChangeError::TimedOut));
 }

@@ -55,7 +55,7 @@ fn start_group(network: &Network, is_full: &Arc<AtomicBool>) -> Vec<RunningServe
         let options = Options { peers, me, persister, tuning: Tuning::default() };
         let (raft, applied) = Raft::start(options).unwrap();
         network.add_server(me.to_string(), Server::new().add(raft.service()));
-        RunningServer { raft, _applied: applied }
+        RunningServer { raft, applied }
     };
     (0..SERVERS).map(start).collect()
 }

@@ -159,7 +159,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// A running server, with the receiver that keeps its apply channel open.
 pub struct RunningServer {
     pub raft: Raft,
-    pub _applied: Receiver<ApplyMsg>,
+    pub applied: Receiver<ApplyMsg>,
 }
 
 /// Starts a new group, with a server for each of these write times.
@@ -172,10 +172,10 @@ pub fn start_group(network: &Network, write_times_ms: &[u64]) -> Vec<RunningServ
 
         let peers = connect_to_peers(network, me, write_times_ms.len());
         let options = Options { peers, me, persister, tuning: Tuning::default() };
-        let (raft, _applied) = Raft::start(options).unwrap();
+        let (raft, applied) = Raft::start(options).unwrap();
         raft.tolerate_slow_disks();
         network.add_server(me.to_string(), Server::new().add(raft.service()));
-        group.push(RunningServer { raft, _applied });
+        group.push(RunningServer { raft, applied });
     }
     group
 }
