@@ -1,11 +1,10 @@
 //! A real disk keeps the snapshot in a file, which may not fit or fail to be written, and which a
 //! leader must read again in order to send it.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use labrpc::{Network, Server};
-use labrt::{Content, Medium, Persister, StoredSnapshot, Write, WriteError, sleep};
+use labrt::{Content, Medium, Mutex, Persister, StoredSnapshot, Write, WriteError, sleep};
 use raft::{ApplyMsg, Index, Options, Raft, Tuning};
 
 use crate::support::{
@@ -56,7 +55,7 @@ struct ReadableDisk {
 impl Medium for ReadableDisk {
     fn write(&self, write: &Write) -> Result<(), WriteError> {
         if write.snapshot.is_some() {
-            self.snapshot.lock().unwrap().clone_from(&write.snapshot);
+            self.snapshot.lock().clone_from(&write.snapshot);
         }
         Ok(())
     }
@@ -66,7 +65,7 @@ impl Medium for ReadableDisk {
     }
 
     fn read_snapshot(&self) -> Option<StoredSnapshot> {
-        self.snapshot.lock().unwrap().clone()
+        self.snapshot.lock().clone()
     }
 }
 
