@@ -94,15 +94,6 @@ fn a_snapshot_shows_that_a_server_which_has_voted_is_a_member() {
     assert_eq!(TestServer::start(Config::new(S0, 3), disk).node.past(), Past::Member);
 }
 
-/// This disk was written while recovery was switched off, and a snapshot has replaced its whole
-/// log. If it counted as wiped, a group of such servers would never elect a leader again.
-#[test]
-fn a_compacted_log_shows_a_member_too() {
-    let snapshot = Some(snapshot_at(5, T1));
-    let disk = Saved { term: T1, base: at(5, T1), snapshot, ..Saved::default() };
-    assert_eq!(TestServer::start(Config::new(S0, 3), disk).node.past(), Past::Member);
-}
-
 /// An operator can declare that a server is new. If that affected a member or a recovering server,
 /// it could help to bootstrap its group a second time.
 #[test]

@@ -24,12 +24,13 @@ use raft_core::messages::AppendOutcome::{Matched, TooShort};
 use raft_core::timing::{Time, Timing};
 use raft_core::types::ServerId;
 
-use crate::harness::{Calls, HEARTBEAT, TestServer, lowest_rng};
+use crate::harness::{Calls, HEARTBEAT, MAX_ELECTION_TIMEOUT, TestServer, lowest_rng};
 use crate::helpers::{follower_of, leader_of, pre_vote_request};
 use crate::notation::{
     S0, S1, S2, S3, S4, T0, T1, T2, T3, T9, append, at, heartbeat, index, install, saved_log,
     snapshot_at, vote_granted, vote_refused, vote_request, voters,
 };
+use crate::recovery::{nonce_in, with_permission};
 
 // --- Who belongs to the group --------------------------------------------------------------------
 
@@ -200,4 +201,61 @@ fn retained_entries_are_discarded_with_the_log() {
     let call = retain_entry_for_s1(&mut server);
     let resent = server.fail_call(&call);
     assert_eq!(resent.append_to(S1).prev, at(5, T3));
+}
+
+// --- When a recovery begins and ends -------------------------------------------------------------
+
+/// This disk was written while recovery was switched off, and a snapshot has replaced its whole
+/// log. If it counted as wiped, a group of such servers would never elect a leader again.
+#[test]
+fn a_compacted_log_shows_a_member_too() {
+    let snapshot = Some(snapshot_at(5, T1));
+    let disk = Saved { term: T1, base: at(5, T1), snapshot, ..Saved::default() };
+    assert_eq!(TestServer::start(Config::new(S0, 3), disk).node.past(), Past::Member);
+}
+
+/// With group commit, the disk can jump past the index that the permission names.
+#[test]
+fn a_recovery_ends_although_one_write_has_saved_more_than_it_needs() {
+    let config = Config { delayed_saves: true, ..Config::new(S0, 3) };
+    let mut server = TestServer::start(config, Saved::default());
+    server.wait(MAX_ELECTION_TIMEOUT);
+    let nonce = nonce_in(&server.receive(append(T1).entries(&[1])));
+    server.receive(with_permission(heartbeat(T1).after(1, T1), nonce, index(1)));
+
+    let second_entry = server.receive(append(T1).after(1, T1).entries(&[1]));
+    server.complete_save(&second_entry);
+    server.receive(heartbeat(T1).after(2, T1));
+    assert_eq!(server.node.past(), Past::Member);
+}
+
+/// S1 has stored entry 2 during its recovery. The end of the recovery brings no new match, but must
+/// commit that entry, or its client would wait for the next command.
+#[test]
+fn the_end_of_a_recovery_commits_what_the_follower_has_stored() {
+    let mut leader = leader_with_entry_on_recovering_follower();
+    let heartbeats = leader.tick_after(HEARTBEAT);
+    leader.receive_success(heartbeats.call_to(S1));
+    assert_eq!(leader.node.commit(), index(2));
+}
+
+/// An answer without a nonce arrives after a later one that has it, and so proves nothing.
+#[test]
+fn an_overtaken_answer_ends_no_recovery() {
+    let mut leader = leader_with_entry_on_recovering_follower();
+    let earlier = leader.tick_after(HEARTBEAT);
+    let later = leader.tick_after(HEARTBEAT);
+    leader.receive_from_recovering(later.call_to(S1), Matched);
+    leader.receive_success(earlier.call_to(S1));
+    assert_eq!(leader.node.commit(), index(0));
+}
+
+/// A leader of three whose entry 2 has reached only S1, which is recovering.
+fn leader_with_entry_on_recovering_follower() -> TestServer {
+    let mut leader = leader_of(3, &[1]);
+    let sent = leader.propose("x");
+    let whole_log = leader.receive_from_recovering(sent.call_to(S1), TooShort { last: index(0) });
+    leader.receive_from_recovering(whole_log.call_to(S1), Matched);
+    assert_eq!((leader.match_index(S1), leader.node.commit()), (2, index(0)));
+    leader
 }

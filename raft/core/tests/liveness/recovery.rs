@@ -37,13 +37,13 @@ fn empty_server_after_timeout() -> TestServer {
 }
 
 /// Adds the permission to end the recovery with this nonce, once the log reaches `last`.
-fn with_permission(mut request: AppendBuilder, nonce: u64, last: Index) -> AppendBuilder {
+pub fn with_permission(mut request: AppendBuilder, nonce: u64, last: Index) -> AppendBuilder {
     request.args.refill = Some(Refill { nonce, last });
     request
 }
 
 /// The nonce in the reply of a step. Panics unless the server is recovering.
-fn nonce_in(effects: &Effects) -> u64 {
+pub fn nonce_in(effects: &Effects) -> u64 {
     let nonce = match &effects.reply {
         Some(Reply::Append(reply)) => reply.recovering,
         Some(Reply::Snapshot(reply)) => reply.recovering,
@@ -192,19 +192,4 @@ fn the_permission_to_end_a_recovery_lapses_with_its_term() {
     server.receive(with_permission(append(T1).after(1, T1).entries(&[1]), nonce, index(2)));
     server.receive(heartbeat(T2).after(2, T1));
     assert_eq!(server.node.past(), Past::Recovering);
-}
-
-/// With group commit, the disk can jump past the index that the permission names.
-#[test]
-fn a_recovery_ends_although_one_write_has_saved_more_than_it_needs() {
-    let config = Config { delayed_saves: true, ..Config::new(S0, 3) };
-    let mut server = TestServer::start(config, Saved::default());
-    server.wait(MAX_ELECTION_TIMEOUT);
-    let nonce = nonce_in(&server.receive(append(T1).entries(&[1])));
-    server.receive(with_permission(heartbeat(T1).after(1, T1), nonce, index(1)));
-
-    let second_entry = server.receive(append(T1).after(1, T1).entries(&[1]));
-    server.complete_save(&second_entry);
-    server.receive(heartbeat(T1).after(2, T1));
-    assert_eq!(server.node.past(), Past::Member);
 }

@@ -74,37 +74,6 @@ fn an_answer_from_before_the_loss_does_not_count_although_its_request_is_later()
     assert_eq!(leader.node.commit(), index(0));
 }
 
-/// S1 has stored entry 2 during its recovery. The end of the recovery brings no new match, but must
-/// commit that entry, or its client would wait for the next command.
-#[test]
-fn the_end_of_a_recovery_commits_what_the_follower_has_stored() {
-    let mut leader = leader_with_entry_on_recovering_follower();
-    let heartbeats = leader.tick_after(HEARTBEAT);
-    leader.receive_success(heartbeats.call_to(S1));
-    assert_eq!(leader.node.commit(), index(2));
-}
-
-/// An answer without a nonce arrives after a later one that has it, and so proves nothing.
-#[test]
-fn an_overtaken_answer_ends_no_recovery() {
-    let mut leader = leader_with_entry_on_recovering_follower();
-    let earlier = leader.tick_after(HEARTBEAT);
-    let later = leader.tick_after(HEARTBEAT);
-    leader.receive_from_recovering(later.call_to(S1), Matched);
-    leader.receive_success(earlier.call_to(S1));
-    assert_eq!(leader.node.commit(), index(0));
-}
-
-/// A leader of three whose entry 2 has reached only S1, which is recovering.
-fn leader_with_entry_on_recovering_follower() -> TestServer {
-    let mut leader = leader_of(3, &[1]);
-    let sent = leader.propose("x");
-    let whole_log = leader.receive_from_recovering(sent.call_to(S1), TooShort { last: index(0) });
-    leader.receive_from_recovering(whole_log.call_to(S1), Matched);
-    assert_eq!((leader.match_index(S1), leader.node.commit()), (2, index(0)));
-    leader
-}
-
 /// Plays one round of heartbeats, which S1 answers with `nonce` and `others` answer normally.
 /// Returns the nonce of the permission in the heartbeat to S1, which reflects the earlier rounds.
 fn heartbeat_round(leader: &mut TestServer, nonce: u64, others: &[ServerId]) -> Option<u64> {
