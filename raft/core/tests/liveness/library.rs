@@ -25,7 +25,7 @@ use raft_core::timing::{Time, Timing};
 use raft_core::types::ServerId;
 
 use crate::harness::{Calls, HEARTBEAT, MAX_ELECTION_TIMEOUT, TestServer, lowest_rng};
-use crate::helpers::{follower_of, leader_of, pre_vote_request};
+use crate::helpers::{LARGE, MIB, follower_of, leader_of, pipelining_leader, pre_vote_request};
 use crate::notation::{
     S0, S1, S2, S3, S4, T0, T1, T2, T3, T9, append, at, heartbeat, index, install, saved_log,
     snapshot_at, vote_granted, vote_refused, vote_request, voters,
@@ -258,4 +258,19 @@ fn leader_with_entry_on_recovering_follower() -> TestServer {
     leader.receive_from_recovering(whole_log.call_to(S1), Matched);
     assert_eq!((leader.match_index(S1), leader.node.commit()), (2, index(0)));
     leader
+}
+
+// --- Slow links ----------------------------------------------------------------------------------
+
+/// At 10 Mbit/s, the first request occupies the link for 840 ms. If each request that queues behind
+/// it postponed the heartbeat, the followers would hear nothing, and depose a healthy leader.
+#[test]
+fn requests_behind_a_large_one_do_not_postpone_heartbeats() {
+    let mut leader = pipelining_leader();
+    leader.propose_bytes(MIB);
+    for _ in 0..3 {
+        leader.wait(HEARTBEAT / 2);
+        assert_eq!(leader.propose_bytes(LARGE).entry_terms_to(S1), [2]);
+        assert!(leader.tick_after(HEARTBEAT / 2).append_to(S1).entries.is_empty());
+    }
 }

@@ -17,7 +17,7 @@
 
 use crate::consensus::progress::{Progress, SMALL_BYTES};
 use crate::consensus::{Node, Outgoing, Role};
-use crate::types::{Index, ServerId};
+use crate::types::{Entry, Index, ServerId};
 
 /// The transport splits a message of more than this many bytes into chunks.
 const CHUNK_BYTES: usize = Outgoing::CHUNK_BYTES;
@@ -50,6 +50,14 @@ impl Node {
         let has_room = bytes_in_flight / MAX_BATCHES_IN_FLIGHT < self.config.batch_bytes;
         let next = progress.next();
         has_room && self.smallest_batch_above(next, CHUNK_BYTES).is_some()
+    }
+
+    /// Whether a request with these entries must wait on the link for a large one. It may then
+    /// arrive after the follower's election timeout, so it cannot replace a heartbeat, which would
+    /// overtake both.
+    pub(super) fn queues_behind_large(&self, peer: ServerId, entries: &[Entry]) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        !entries.is_empty() && leader.follower(peer).is_some_and(Progress::awaits_large)
     }
 
     /// How many bytes of commands the next request to a follower may have.
