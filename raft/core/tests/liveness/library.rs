@@ -1,5 +1,5 @@
-//! Rare cases in which safety depends on small details, mostly around lost disks and membership
-//! changes.
+//! Rare cases in which safety or progress depends on small details, mostly around lost disks and
+//! membership changes.
 //!
 //! These tests are only for the library. Students may have taken that code from an earlier release,
 //! and their guide does not demand these details, so handouts lack this file.
