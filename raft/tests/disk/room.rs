@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use labrpc::{Network, Server};
+use labrpc::Network;
 use labrt::{Content, Medium, Persister, Write, WriteError, sleep};
-use raft::{Index, Options, Raft, ServerId, Tuning};
+use raft::{Index, Raft, ServerId};
 
-use crate::support::{RunningServer, connect_to_peers, simulate};
+use crate::support::{RunningServer, simulate};
 
 const SEED: u64 = 4;
 const SERVERS: usize = 3;
@@ -51,11 +51,7 @@ fn start_group(network: &Network, is_full: &Arc<AtomicBool>) -> Vec<RunningServe
     let start = |me: usize| {
         let is_full = if me == LEADER { Arc::default() } else { Arc::clone(is_full) };
         let persister = Persister::on(Box::new(FillableDisk { is_full }), Content::default());
-        let peers = connect_to_peers(network, me, SERVERS);
-        let options = Options { peers, me, persister, tuning: Tuning::default() };
-        let (raft, applied) = Raft::start(options).unwrap();
-        network.add_server(me.to_string(), Server::new().add(raft.service()));
-        RunningServer { raft, applied }
+        RunningServer::start(network, me, SERVERS, persister)
     };
     (0..SERVERS).map(start).collect()
 }

@@ -3,13 +3,11 @@
 
 use std::time::Duration;
 
-use labrpc::{Network, Server};
+use labrpc::Network;
 use labrt::{Content, Medium, Mutex, Persister, StoredSnapshot, Write, WriteError, sleep};
-use raft::{ApplyMsg, Index, Options, Raft, Tuning};
+use raft::{ApplyMsg, Index};
 
-use crate::support::{
-    ANY_SEED, RunningServer, await_commit, commit, connect_to_peers, simulate, start_alone,
-};
+use crate::support::{ANY_SEED, RunningServer, await_commit, commit, simulate, start_alone};
 
 /// Ample time to write or send a snapshot, and for a leader to give up on an absent follower.
 const SETTLING_TIME: Duration = Duration::from_secs(5);
@@ -71,11 +69,7 @@ impl Medium for ReadableDisk {
 
 fn start_one_of_three(network: &Network, me: usize) -> RunningServer {
     let persister = Persister::on(Box::new(ReadableDisk::default()), Content::default());
-    let peers = connect_to_peers(network, me, 3);
-    let options = Options { peers, me, persister, tuning: Tuning::default() };
-    let (raft, applied) = Raft::start(options).unwrap();
-    network.add_server(me.to_string(), Server::new().add(raft.service()));
-    RunningServer { raft, applied }
+    RunningServer::start(network, me, 3, persister)
 }
 
 /// Above 16 MiB, a snapshot travels in parts.

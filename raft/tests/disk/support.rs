@@ -162,6 +162,17 @@ pub struct RunningServer {
     pub applied: Receiver<ApplyMsg>,
 }
 
+impl RunningServer {
+    /// Starts server `me` of a group of `servers`, and makes it reachable for the others.
+    pub fn start(network: &Network, me: usize, servers: usize, persister: Persister) -> Self {
+        let peers = connect_to_peers(network, me, servers);
+        let options = Options { peers, me, persister, tuning: Tuning::default() };
+        let (raft, applied) = Raft::start(options).unwrap();
+        network.add_server(me.to_string(), Server::new().add(raft.service()));
+        RunningServer { raft, applied }
+    }
+}
+
 /// Starts a new group, with a server for each of these write times.
 pub fn start_group(network: &Network, write_times_ms: &[u64]) -> Vec<RunningServer> {
     let mut group = Vec::new();
@@ -170,12 +181,9 @@ pub fn start_group(network: &Network, write_times_ms: &[u64]) -> Vec<RunningServ
         persister.declare_new().unwrap();
         persister.set_write_time(Duration::from_millis(write_time_ms));
 
-        let peers = connect_to_peers(network, me, write_times_ms.len());
-        let options = Options { peers, me, persister, tuning: Tuning::default() };
-        let (raft, applied) = Raft::start(options).unwrap();
-        raft.tolerate_slow_disks();
-        network.add_server(me.to_string(), Server::new().add(raft.service()));
-        group.push(RunningServer { raft, applied });
+        let server = RunningServer::start(network, me, write_times_ms.len(), persister);
+        server.raft.tolerate_slow_disks();
+        group.push(server);
     }
     group
 }
