@@ -42,8 +42,9 @@ pub struct Config {
     pub batch_bytes: usize,
     /// How many bytes of compacted entries a leader may keep in memory for responsive followers
     /// that have not acknowledged them yet. While a follower catches up from a snapshot, the limit
-    /// is the size of the snapshot if that is larger. With 0, nothing is retained and such
-    /// followers are sent the snapshot. Default: 1 MiB.
+    /// is the size of the snapshot if that is larger. Once such a follower has needed a second
+    /// snapshot, it is that size plus 16 MiB. With 0, nothing is retained and such followers
+    /// are sent the snapshot. Default: 1 MiB.
     pub retained_bytes: usize,
 }
 

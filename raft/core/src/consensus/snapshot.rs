@@ -74,7 +74,7 @@ impl Node {
     }
 
     /// Frees the entries that the snapshot covers, at the end of each step. A leader retains those
-    /// that a follower may still need, as long as they are cheaper to send than the snapshot.
+    /// that a follower may still need, usually as long as they are cheaper than the snapshot.
     ///
     /// Without this exception, a leader that takes frequent snapshots would send one to every
     /// follower whose reply happened to be in flight.
@@ -94,7 +94,7 @@ impl Node {
 
         // The latter may exceed the usual limit, or they might need one snapshot after another.
         let max_bytes = match first_to_catch_up {
-            Some(_) => self.usual_retention_limit().max(self.durable.snapshot_bytes()),
+            Some(_) => self.usual_retention_limit().max(self.catch_up_retention_limit()),
             None => self.usual_retention_limit(),
         };
 

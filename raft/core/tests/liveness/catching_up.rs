@@ -2,7 +2,7 @@
 //! further snapshots.
 //!
 //! If each new snapshot discarded the entries that the follower needs next, it would never catch
-//! up. So the leader *retains* those entries in memory, as long as they are smaller than a
+//! up. So the leader *retains* those entries in memory, at first up to the size of a
 //! snapshot. Throughout, the leader S0 is in term 2, S1 is catching up, and S2 is healthy.
 //!
 //! The tests play both followers. `at(3, T2)` is the log position with index 3 and term 2. A
@@ -15,7 +15,7 @@ use crate::helpers::{LARGE, MIB, SLOW_ROUND_TRIP, TINY, commit_with_s2, wait_for
 use crate::notation::{S0, S1, S2, T0, T2, at, saved_log, snapshot_reply};
 
 /// The size of most snapshots here. It limits the bytes of entries that the leader retains for a
-/// follower that is catching up.
+/// follower that is catching up from its first snapshot.
 const SNAPSHOT_BYTES: usize = 1000;
 
 /// Takes a snapshot of this size at the commit index, and fires the timers that are due.

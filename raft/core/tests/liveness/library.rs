@@ -18,17 +18,19 @@
 //! - *Probes* are a new leader's first heartbeats. It is *synced* once all have been accepted.
 
 use raft_core::consensus::{
-    Config, Event, Members, Node, Outgoing, Past, RestoreError, RoleKind, Saved, Servers,
+    Config, Effects, Event, Members, Node, Outgoing, Past, RestoreError, RoleKind, Saved, Servers,
 };
 use raft_core::messages::AppendOutcome::{Matched, TooShort};
 use raft_core::timing::{Time, Timing};
 use raft_core::types::ServerId;
 
 use crate::harness::{Calls, HEARTBEAT, MAX_ELECTION_TIMEOUT, TestServer, lowest_rng};
-use crate::helpers::{LARGE, MIB, follower_of, leader_of, pipelining_leader, pre_vote_request};
+use crate::helpers::{
+    LARGE, MIB, TINY, commit_with_s2, follower_of, leader_of, pipelining_leader, pre_vote_request,
+};
 use crate::notation::{
     S0, S1, S2, S3, S4, T0, T1, T2, T3, T9, append, at, heartbeat, index, install, saved_log,
-    snapshot_at, vote_granted, vote_refused, vote_request, voters,
+    snapshot_at, snapshot_reply, vote_granted, vote_refused, vote_request, voters,
 };
 use crate::recovery::{nonce_in, with_permission};
 
@@ -273,4 +275,69 @@ fn requests_behind_a_large_one_do_not_postpone_heartbeats() {
         assert_eq!(leader.propose_bytes(LARGE).entry_terms_to(S1), [2]);
         assert!(leader.tick_after(HEARTBEAT / 2).append_to(S1).entries.is_empty());
     }
+}
+
+// --- Followers that need a second snapshot -------------------------------------------------------
+
+/// Commits a command of this size without S1, and replaces it with a much smaller snapshot.
+fn commit_and_compact(leader: &mut TestServer, bytes: usize) -> Effects {
+    let proposed = commit_with_s2(leader, bytes);
+    let data = vec![0; TINY].into();
+    leader.step(Event::SnapshotTaken { index: leader.node.commit(), data, checksum: 0 });
+    leader.step(Event::Tick);
+    proposed
+}
+
+/// A leader, and its request with the snapshot up to entry 3 for S1. The previous snapshot was out
+/// of date by the time that S1 had saved it.
+fn leader_that_sends_a_second_snapshot() -> (TestServer, Outgoing) {
+    let mut leader = TestServer::synced_leader(Config::new(S0, 3), saved_log(&[1]));
+    let lost = commit_and_compact(&mut leader, LARGE);
+    let first = leader.fail_call(lost.call_to(S1));
+
+    commit_and_compact(&mut leader, LARGE);
+    let second = leader.receive_reply(first.call_to(S1), snapshot_reply(T2));
+    assert_eq!(second.snapshot_to(S1).last, at(3, T2));
+    (leader, second.call_to(S1).clone())
+}
+
+/// While a slow disk saves a small snapshot, clients can write more than its size every time.
+#[test]
+fn a_second_snapshot_is_followed_by_entries_that_exceed_its_size() {
+    let (mut leader, snapshot) = leader_that_sends_a_second_snapshot();
+    commit_and_compact(&mut leader, 15 * MIB);
+    let next = leader.receive_reply(&snapshot, snapshot_reply(T2));
+    assert_eq!(next.append_to(S1).prev, at(3, T2));
+}
+
+/// Such calls often fail, because the driver refuses a large snapshot while another is on its way.
+#[test]
+fn a_failed_call_with_the_second_snapshot_does_not_lower_the_limit() {
+    let (mut leader, refused) = leader_that_sends_a_second_snapshot();
+    let resent = leader.fail_call(&refused);
+    commit_and_compact(&mut leader, LARGE);
+    let next = leader.receive_reply(resent.call_to(S1), snapshot_reply(T2));
+    assert_eq!(next.append_to(S1).prev, at(3, T2));
+}
+
+#[test]
+fn at_most_16_mib_more_are_retained_after_a_second_snapshot() {
+    let (mut leader, snapshot) = leader_that_sends_a_second_snapshot();
+    commit_and_compact(&mut leader, TINY + 16 * MIB + 1);
+    let next = leader.receive_reply(&snapshot, snapshot_reply(T2));
+    assert_eq!(next.snapshot_to(S1).last, at(4, T2));
+}
+
+#[test]
+fn the_usual_limit_returns_once_the_follower_has_caught_up() {
+    let (mut leader, snapshot) = leader_that_sends_a_second_snapshot();
+    commit_and_compact(&mut leader, LARGE);
+    let entry_4 = leader.receive_reply(&snapshot, snapshot_reply(T2));
+    leader.receive_success(entry_4.call_to(S1));
+
+    let lost = commit_and_compact(&mut leader, LARGE);
+    let first_again = leader.fail_call(lost.call_to(S1));
+    commit_and_compact(&mut leader, LARGE);
+    let next = leader.receive_reply(first_again.call_to(S1), snapshot_reply(T2));
+    assert_eq!(next.snapshot_to(S1).last, at(6, T2));
 }
