@@ -341,3 +341,14 @@ fn the_usual_limit_returns_once_the_follower_has_caught_up() {
     let next = leader.receive_reply(first_again.call_to(S1), snapshot_reply(T2));
     assert_eq!(next.snapshot_to(S1).last, at(6, T2));
 }
+
+/// A heartbeat about entry 4 would be answered only after its save. The leader would then time out
+/// every request, and so never measure a round trip and begin to pipeline.
+#[test]
+fn a_slow_follower_behind_the_snapshot_is_asked_about_what_it_has_saved() {
+    let (mut leader, snapshot) = leader_that_sends_a_second_snapshot();
+    leader.node.tolerate_slow_disks();
+    commit_and_compact(&mut leader, LARGE);
+    leader.receive_reply(&snapshot, snapshot_reply(T2));
+    assert_eq!(leader.tick_after(HEARTBEAT).append_to(S1).prev, at(3, T2));
+}

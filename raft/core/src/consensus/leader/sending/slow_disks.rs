@@ -33,7 +33,9 @@ impl Node {
         if !is_late || follower.matched() == Index::ZERO {
             return None;
         }
-        self.durable.log().position_at(follower.matched())
+
+        // A follower that is catching up is often behind the snapshot, among the retained entries.
+        self.durable.log().sendable_after(follower.matched())
     }
 
     /// Whether a request with these entries replaces the next heartbeat. It cannot if its reply
