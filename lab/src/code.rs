@@ -1,42 +1,140 @@
-//! Identifies the version of the code in a report.
+//! Identifies the code that has produced a report, by a checksum of the project's own sources.
+//!
+//! A sweep resumes only if the code is unchanged, and the grader lists results from different code.
+//! So every edit must count, but not the reports, logs or submissions that lie beside the sources.
+//! Git cannot tell these apart, and an archive has no history, so we ask cargo for the packages:
+//! those of the workspace, and those that it uses by path.
+//!
+//! The *sources* of a package are its Rust and TOML files, and all files in `src` and `tests`.
 
-use std::process::Command;
+#[cfg(test)]
+mod tests;
 
-use hmac_sha256::Hash;
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use cargo_metadata::MetadataCommand;
 
 use crate::binaries::root;
 
-/// The version of the code in this project: the commit, and a hash of uncommitted changes. `None`
-/// outside of a git repository.
+/// The files that decide how a workspace is built.
+const SETTINGS: [&str; 4] =
+    ["Cargo.toml", "Cargo.lock", ".cargo/config.toml", "rust-toolchain.toml"];
+
+/// The further folders from which the grader makes its handout. Every file in them is a source.
+const HANDOUT_FOLDERS: [&str; 3] = ["lab/handout/data", "solutions/raft", "solutions/kvraft"];
+
+/// The version of the code in this project: the release of `lab` and a checksum of the sources, as
+/// in `0.1.14-9c41d07e`. Equal sources have the same version in any folder, with or without git.
+/// `None` if cargo cannot read the project's manifests.
 pub fn version() -> Option<String> {
-    let described = git(&["describe", "--always", "--abbrev=12"])?;
-    let commit = String::from_utf8_lossy(&described).trim().to_owned();
-    if commit.is_empty() {
-        return None;
-    }
-
-    let changes = git(&["diff", "HEAD", "--binary"])?;
-    let others = ["ls-files", "-z", "--others", "--exclude-standard", "--", "*.rs", "*.toml"];
-    let new_files = git(&others)?;
-    if changes.is_empty() && new_files.is_empty() {
-        return Some(commit);
-    }
-
-    // The diff omits files that git does not track yet, so those are hashed separately.
-    let mut hash = Hash::new();
-    hash.update(&changes);
-    for name in new_files.split(|byte| *byte == 0).filter(|name| !name.is_empty()) {
-        hash.update(name);
-        let path = root().join(String::from_utf8_lossy(name).as_ref());
-        // A file that cannot be read cannot be compiled either.
-        hash.update(std::fs::read(path).unwrap_or_default());
-    }
-    let short: String = hash.finalize().iter().take(4).map(|byte| format!("{byte:02x}")).collect();
-    Some(format!("{commit}-changed-{short}"))
+    version_of(&root())
 }
 
-/// The output of git in the project's root; `None` if git is missing or fails.
-fn git(arguments: &[&str]) -> Option<Vec<u8>> {
-    let output = Command::new("git").args(arguments).current_dir(root()).output().ok()?;
-    output.status.success().then_some(output.stdout)
+fn version_of(project: &Path) -> Option<String> {
+    let mut sources = Sources::default();
+    sources.add_workspace_of(project)?;
+    Some(format!("{}-{:08x}", env!("CARGO_PKG_VERSION"), sources.checksum.finalize()))
+}
+
+/// The sources that have been found so far.
+#[derive(Default)]
+struct Sources {
+    /// Covers their names and contents, but not the place of the project.
+    checksum: crc32fast::Hasher,
+    /// Canonical paths. Packages are nested, and links and dependencies can form cycles.
+    visited_folders: BTreeSet<PathBuf>,
+    visited_workspaces: BTreeSet<PathBuf>,
+}
+
+impl Sources {
+    /// Adds the workspace to which `folder` belongs, and the workspaces that it uses by path.
+    fn add_workspace_of(&mut self, folder: &Path) -> Option<()> {
+        let manifest = folder.join("Cargo.toml");
+        let workspace = MetadataCommand::new().manifest_path(manifest).no_deps().exec().ok()?;
+        let root = workspace.workspace_root.as_std_path();
+        if !self.visited_workspaces.insert(root.canonicalize().ok()?) {
+            return Some(());
+        }
+
+        for name in SETTINGS {
+            self.add_file(&root.join(name), name);
+        }
+        for name in HANDOUT_FOLDERS {
+            self.add_folder(&root.join(name), name);
+        }
+
+        let mut dependencies = paths_in_manifest(root);
+        for package in &workspace.packages {
+            self.add_folder(package.manifest_path.parent()?.as_std_path(), ".");
+            let paths = package.dependencies.iter().filter_map(|used| used.path.clone());
+            dependencies.extend(paths.map(PathBuf::from));
+        }
+
+        for dependency in dependencies {
+            let Ok(dependency) = dependency.canonicalize() else { continue };
+            if !self.visited_folders.contains(&dependency)
+                && self.add_workspace_of(&dependency).is_none()
+            {
+                // Cargo refuses a package that lies inside a workspace without being a member.
+                self.add_folder(&dependency, ".");
+            }
+        }
+        Some(())
+    }
+
+    /// Adds the sources below `folder`, whose path within its package is `name`.
+    fn add_folder(&mut self, folder: &Path, name: &str) {
+        // That file marks cargo's build folder, which CARGO_TARGET_DIR may give any name.
+        let is_build_folder = name == "./target" || folder.join("CACHEDIR.TAG").exists();
+        let Ok(folder) = folder.canonicalize() else { return };
+        if is_build_folder || !self.visited_folders.insert(folder.clone()) {
+            return;
+        }
+
+        let has_only_sources = name.split('/').any(|part| part == "src" || part == "tests")
+            || HANDOUT_FOLDERS.iter().any(|handout_folder| name.starts_with(handout_folder));
+        for entry in visible_entries(&folder) {
+            let path = folder.join(&entry);
+            let entry_name = format!("{name}/{entry}");
+            if path.is_dir() {
+                self.add_folder(&path, &entry_name);
+            } else if has_only_sources || entry.ends_with(".rs") || entry.ends_with(".toml") {
+                self.add_file(&path, &entry_name);
+            }
+        }
+    }
+
+    fn add_file(&mut self, path: &Path, name: &str) {
+        // A file that cannot be read cannot be compiled either, and reading a pipe could block.
+        if path.is_file()
+            && let Ok(content) = fs::read(path)
+        {
+            self.checksum.update(format!("{name}\0{}\0", content.len()).as_bytes());
+            self.checksum.update(&content);
+        }
+    }
+}
+
+/// The sorted names in a folder, without hidden files and editors' backups.
+fn visible_entries(folder: &Path) -> BTreeSet<String> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries
+        .filter_map(|entry| entry.file_name().into_string().ok())
+        .filter(|name| !name.starts_with(['.', '#']) && !name.ends_with('~'))
+        .collect()
+}
+
+/// The packages that a workspace's manifest names after `path =`. This finds those under `[patch]`,
+/// which cargo would report only after downloading every dependency.
+fn paths_in_manifest(root: &Path) -> Vec<PathBuf> {
+    let manifest = fs::read_to_string(root.join("Cargo.toml")).unwrap_or_default();
+    manifest
+        .match_indices("path")
+        .filter_map(|(start, key)| manifest[start + key.len()..].trim_start().strip_prefix('='))
+        .filter_map(|value| value.split(['"', '\'']).nth(1))
+        .map(|path| root.join(path))
+        .filter(|folder| folder.join("Cargo.toml").is_file())
+        .collect()
 }

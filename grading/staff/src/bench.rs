@@ -69,7 +69,7 @@ struct Cost {
 /// One line of the history.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Measurement {
-    /// The commit; see [`code::version`].
+    /// The version of the sources; see [`code::version`].
     code: Option<String>,
     /// The output of `rustc --version`. A different compiler generates different instructions.
     rustc: String,
