@@ -12,6 +12,7 @@ mod endpoints;
 #[path = "../raw/mod.rs"]
 mod raw;
 
+use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
@@ -122,14 +123,21 @@ fn idle_connections_do_not_keep_others_out() {
     /// The system queues 128 connections that are not accepted yet, and delays a further one by a
     /// second. So the test lets the server catch up well before that.
     const CONNECTIONS_PER_BURST: usize = 50;
+    /// A shell may allow only 256 open files, so the test releases its oldest socket beyond this
+    /// number, but only after the server has closed that connection.
+    const MAX_OPEN_SOCKETS: usize = 100;
 
     let memory = MemoryMeter::start();
     let limits = Limits { greetings: 20, ..Limits::default() };
     let (server, address) = server(limits);
 
-    let mut idle = Vec::new();
+    let mut idle = VecDeque::new();
     for number in 0..10_000 {
-        idle.push(TcpStream::connect(address).unwrap());
+        idle.push_back(TcpStream::connect(address).unwrap());
+        if idle.len() > MAX_OPEN_SOCKETS {
+            let mut oldest = idle.pop_front().unwrap();
+            assert!(is_closed(&mut oldest), "newer connections must displace a silent one");
+        }
         if number % CONNECTIONS_PER_BURST == 0 {
             labrt::sleep(Duration::from_millis(10));
         }
@@ -140,7 +148,7 @@ fn idle_connections_do_not_keep_others_out() {
 
     assert_still_serves(&client(address, CALL_TIMEOUT));
     assert!(is_closed(&mut idle[0]));
-    assert!(is_closed(idle.last_mut().unwrap()), "a silent connection must be closed");
+    assert!(is_closed(idle.back_mut().unwrap()), "a silent connection must be closed");
 }
 
 /// Sending a byte now and then does not keep a connection open, because the whole frame has a time
