@@ -77,8 +77,9 @@ pub struct Proxy {
 struct Link {
     conditions: Mutex<Conditions>,
     target: Mutex<Option<SocketAddr>>,
-    /// Both sockets of each connection, so that `reset` can close them.
-    open: Mutex<Vec<TcpStream>>,
+    /// Both sockets of each connection, so that `reset` can close them. Their threads own them,
+    /// so a connection that has ended takes no file descriptors.
+    open: Mutex<Vec<Weak<TcpStream>>>,
     silence: Mutex<Silence>,
     /// When the link will have sent all that it has accepted, indexed by [`Direction`].
     idle_at: Mutex<[Instant; 2]>,
@@ -155,7 +156,7 @@ impl Proxy {
 
     /// Closes all connections.
     pub fn reset(&self) {
-        for stream in self.link.open.lock().unwrap().drain(..) {
+        for stream in self.link.open.lock().unwrap().drain(..).filter_map(|open| open.upgrade()) {
             let _ = stream.shutdown(Shutdown::Both); // it may be closed already
         }
     }
@@ -184,39 +185,35 @@ fn accept_connections(listener: &TcpListener, proxy: &Weak<Link>) {
         if let Ok(callee) = TcpStream::connect(target)
             && let Ok(caller) = caller
         {
-            start_relays(&link, &caller, &callee);
+            start_relays(&link, Arc::new(caller), Arc::new(callee));
         }
     }
 }
 
 /// Starts a thread for each direction of a new connection.
-fn start_relays(link: &Arc<Link>, caller: &TcpStream, callee: &TcpStream) {
+fn start_relays(link: &Arc<Link>, caller: Arc<TcpStream>, callee: Arc<TcpStream>) {
     let _ = caller.set_nodelay(true);
     let _ = callee.set_nodelay(true);
-    link.open.lock().unwrap().extend([duplicate(caller), duplicate(callee)]);
+    link.open.lock().unwrap().extend([Arc::downgrade(&caller), Arc::downgrade(&callee)]);
 
     let start = |from, to, direction| {
         let link = Arc::clone(link);
         spawn(move || relay(&link, from, to, direction));
     };
-    start(duplicate(caller), duplicate(callee), Direction::FromCaller);
-    start(duplicate(callee), duplicate(caller), Direction::ToCaller);
-}
-
-fn duplicate(stream: &TcpStream) -> TcpStream {
-    stream.try_clone().expect("file descriptors are left")
+    start(Arc::clone(&caller), Arc::clone(&callee), Direction::FromCaller);
+    start(callee, caller, Direction::ToCaller);
 }
 
 /// Passes the data of one direction on. A second thread delivers it, so that a delay does not also
 /// limit the bandwidth.
-fn relay(link: &Link, mut from: TcpStream, to: TcpStream, direction: Direction) {
+fn relay(link: &Link, from: Arc<TcpStream>, to: Arc<TcpStream>, direction: Direction) {
     let (sender, in_flight) = mpsc::sync_channel(MAX_PIECES_IN_FLIGHT);
-    let source = duplicate(&from);
-    spawn(move || deliver(&in_flight, &source, to));
+    let source = Arc::clone(&from);
+    spawn(move || deliver(&in_flight, &source, &to));
 
     let mut buffer = [0; PIECE_BYTES];
     let mut bytes_read = 0;
-    while let Ok(length @ 1..) = from.read(&mut buffer) {
+    while let Ok(length @ 1..) = from.as_ref().read(&mut buffer) {
         let reaches_pause = (bytes_read..bytes_read + length).contains(&PAUSE_AFTER_BYTES);
         bytes_read += length;
         match direction {
@@ -240,7 +237,7 @@ fn relay(link: &Link, mut from: TcpStream, to: TcpStream, direction: Direction) 
 }
 
 /// Writes each piece at its time of arrival. Closes both sides once either of them has ended.
-fn deliver(in_flight: &mpsc::Receiver<Piece>, from: &TcpStream, mut to: TcpStream) {
+fn deliver(in_flight: &mpsc::Receiver<Piece>, from: &TcpStream, mut to: &TcpStream) {
     for piece in in_flight {
         sleep(piece.arrival.saturating_duration_since(Instant::now()));
         if to.write_all(&piece.bytes).is_err() {
