@@ -1,5 +1,5 @@
-//! The `raft.rs` of a learner who began with the handout of an earlier release. The files around it
-//! are those that a handout has today. `raft.rs` is never edited.
+//! Our solution of lab 3 from an earlier release, which stands in for a learner's `raft.rs` and is
+//! never edited. The files around it are those that a handout has today.
 
 #[path = "../../../../raft/src/apply_msg.rs"]
 mod apply_msg;

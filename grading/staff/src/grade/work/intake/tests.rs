@@ -24,7 +24,7 @@ const RAFT: &[u8] = b"mod log;\n";
 const LOG: &[u8] = b"fn log() {}\n";
 /// The two sources at their paths in the handout.
 const AT_TOP: [File; 2] = [("raft/src/raft.rs", RAFT), ("raft/src/raft/log.rs", LOG)];
-/// The two sources as most students pack them, with the project's folder.
+/// The two sources as a student might pack them, with the project's folder.
 const IN_LABS: [File; 2] = [("labs/raft/src/raft.rs", RAFT), ("labs/raft/src/raft/log.rs", LOG)];
 
 const SYMLINK_MODE: u32 = 0o120_777;
