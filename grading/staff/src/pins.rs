@@ -54,7 +54,7 @@ pub fn check() -> Result<bool> {
 
     match problems.len() {
         0 => println!("PASS: the cuts, planted bugs, mutants and solutions fit the sources"),
-        _ => println!("FAIL: CONTRIBUTING.md, \"What an edit also touches\", says what to do"),
+        _ => println!("FAIL: maintenance/edits.md says what to do"),
     }
     Ok(problems.is_empty())
 }
