@@ -1,5 +1,5 @@
-# Publishes the book, with the pages of its experiments, on GitHub Pages. Start it by hand in the
-# Actions tab, after choosing "GitHub Actions" as the source under Settings > Pages.
+# Publishes the book, with its experiments and the API reference, on GitHub Pages. Start it by hand
+# in the Actions tab, after choosing "GitHub Actions" as the source under Settings > Pages.
 name: Publish the book
 
 on:
@@ -22,7 +22,7 @@ jobs:
       - name: mdBook
         run: cargo install mdbook --version 0.5.2 --locked --debug
       - name: Book
-        run: make book
+        run: scripts/book.py build --api
       - uses: actions/upload-pages-artifact@v5
         with:
           path: target/book
