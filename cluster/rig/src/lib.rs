@@ -15,6 +15,7 @@ pub mod browser;
 mod devtools;
 mod folder;
 mod http;
+mod open_files;
 mod ports;
 mod process;
 mod proxy;
@@ -25,6 +26,7 @@ mod wait;
 
 pub use folder::Folder;
 pub use http::{get, wait_until_ready};
+pub use open_files::{in_own_process, raise_file_limit};
 pub use ports::Ports;
 pub use process::{Process, is_installed, succeeds, text, this_test};
 pub use proxy::{Conditions, Proxy};

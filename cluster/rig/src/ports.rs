@@ -25,6 +25,8 @@ pub struct Ports {
 impl Ports {
     /// Finds `count` free ports. Panics if the range has none.
     pub fn reserve(count: usize) -> Ports {
+        crate::raise_file_limit();
+
         // Each search starts somewhere else, so that the leftover clients of one test don't call
         // the servers of the next one.
         static RESERVED: AtomicUsize = AtomicUsize::new(0);

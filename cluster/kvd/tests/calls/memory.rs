@@ -59,33 +59,35 @@ fn read_beginning(stream: &mut TcpStream) -> String {
 /// answers. RESP and gRPC go to the leader, and JSON goes to the other server.
 #[test]
 fn large_reads_are_answered_or_refused() {
-    let servers = Servers::start(2);
-    servers.fill(8, 1_000_000);
-    let leader = servers.wait_for_leader();
-    let follower = 1 - leader;
+    rig::in_own_process(|| {
+        let servers = Servers::start(2);
+        servers.fill(8, 1_000_000);
+        let leader = servers.wait_for_leader();
+        let follower = 1 - leader;
 
-    let json_range = json!({ "key": base64("0"), "range_end": base64("8") }).to_string();
-    let grpc_range = [field(KEY_TAG, b"0"), field(RANGE_END_TAG, b"8")].concat();
-    let send_many =
-        |server, request: &str| (0..READS).map(|_| servers.send(server, request)).collect();
-    let mut redis: Vec<TcpStream> = send_many(leader, "MGET 0 1 2 3 4 5 6 7\r\n");
-    let mut http: Vec<TcpStream> = send_many(follower, &post("/v3/kv/range", &json_range));
-    let grpc = servers.send(leader, http2::calls("KV/Range", &grpc_range, READS as u32));
+        let json_range = json!({ "key": base64("0"), "range_end": base64("8") }).to_string();
+        let grpc_range = [field(KEY_TAG, b"0"), field(RANGE_END_TAG, b"8")].concat();
+        let send_many =
+            |server, request: &str| (0..READS).map(|_| servers.send(server, request)).collect();
+        let mut redis: Vec<TcpStream> = send_many(leader, "MGET 0 1 2 3 4 5 6 7\r\n");
+        let mut http: Vec<TcpStream> = send_many(follower, &post("/v3/kv/range", &json_range));
+        let grpc = servers.send(leader, http2::calls("KV/Range", &grpc_range, READS as u32));
 
-    // Every read gets the beginning of its answer, or a refusal.
-    assert_eq!(http2::read_answers(grpc.try_clone().unwrap(), READS).len(), READS);
-    let list_of_values = "*8\r\n$1000000";
-    assert_answers_begin_with(&mut redis, &[list_of_values, "-TRYAGAIN kv", "-CLUSTERDOWN"]);
-    assert_answers_begin_with(&mut http, &["HTTP/1.1 200", "HTTP/1.1 503"]);
+        // Every read gets the beginning of its answer, or a refusal.
+        assert_eq!(http2::read_answers(grpc.try_clone().unwrap(), READS).len(), READS);
+        let list_of_values = "*8\r\n$1000000";
+        assert_answers_begin_with(&mut redis, &[list_of_values, "-TRYAGAIN kv", "-CLUSTERDOWN"]);
+        assert_answers_begin_with(&mut http, &["HTTP/1.1 200", "HTTP/1.1 503"]);
 
-    // `wait_for_leader` has written the key `ready`.
-    assert!(servers.version("ready") > 0, "small reads must still work");
-    assert_little_memory(&servers);
+        // `wait_for_leader` has written the key `ready`.
+        assert!(servers.version("ready") > 0, "small reads must still work");
+        assert_little_memory(&servers);
 
-    // Closing the connections frees the memory.
-    drop((redis, http, grpc));
-    wait_until("a large answer", || {
-        servers.redis(leader, "MGET 0 1 2 3 4 5 6 7").len() > 8_000_000
+        // Closing the connections frees the memory.
+        drop((redis, http, grpc));
+        wait_until("a large answer", || {
+            servers.redis(leader, "MGET 0 1 2 3 4 5 6 7").len() > 8_000_000
+        });
     });
 }
 

@@ -84,16 +84,18 @@ fn connect_from_other_cluster(address: &str, count: usize) {
 /// pipe.
 #[test]
 fn a_server_whose_log_is_not_read_keeps_serving() {
-    let mut kvd = spawn_kvd("--id 1 --cluster 1=127.0.0.1:0 --unsafe-memory");
-    let address = wait_for_address(&kvd);
-    for _ in 0..20 {
-        connect_from_other_cluster(&address, 50);
-    }
+    rig::in_own_process(|| {
+        let mut kvd = spawn_kvd("--id 1 --cluster 1=127.0.0.1:0 --unsafe-memory");
+        let address = wait_for_address(&kvd);
+        for _ in 0..20 {
+            connect_from_other_cluster(&address, 50);
+        }
 
-    let mut client = Client::new(vec![address], Duration::from_secs(10));
-    wait_for("a write", || client.call("/v3/kv/put", &json!({ "key": base64("k") })).ok());
-    kvd.signal("TERM");
-    assert_eq!(kvd.exit_code(TIMEOUT), Some(0));
+        let mut client = Client::new(vec![address], Duration::from_secs(10));
+        wait_for("a write", || client.call("/v3/kv/put", &json!({ "key": base64("k") })).ok());
+        kvd.signal("TERM");
+        assert_eq!(kvd.exit_code(TIMEOUT), Some(0));
+    });
 }
 
 /// The client sends 30 MB before it reads any of its 30 MB of replies.

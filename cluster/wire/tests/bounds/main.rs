@@ -120,11 +120,8 @@ fn random_bytes_close_only_their_connection() {
 /// 10,000 connections send nothing. Only a few of them are kept, and a peer can still connect.
 #[test]
 fn idle_connections_do_not_keep_others_out() {
-    /// The system queues 128 connections that are not accepted yet, and delays a further one by a
-    /// second. So the test lets the server catch up well before that.
-    const CONNECTIONS_PER_BURST: usize = 50;
-    /// A shell may allow only 256 open files, so the test releases its oldest socket beyond this
-    /// number, but only after the server has closed that connection.
+    /// Beyond this number, the test waits until the server has closed the oldest connection. That
+    /// saves open files, and respects the system's queue of 128 connections that await `accept`.
     const MAX_OPEN_SOCKETS: usize = 100;
 
     let memory = MemoryMeter::start();
@@ -132,14 +129,11 @@ fn idle_connections_do_not_keep_others_out() {
     let (server, address) = server(limits);
 
     let mut idle = VecDeque::new();
-    for number in 0..10_000 {
+    for _ in 0..10_000 {
         idle.push_back(TcpStream::connect(address).unwrap());
         if idle.len() > MAX_OPEN_SOCKETS {
             let mut oldest = idle.pop_front().unwrap();
             assert!(is_closed(&mut oldest), "newer connections must displace a silent one");
-        }
-        if number % CONNECTIONS_PER_BURST == 0 {
-            labrt::sleep(Duration::from_millis(10));
         }
         assert!(server.incoming_connections() <= limits.greetings + 1);
         // Even a buffer of 2 KiB for each connection would exceed this.

@@ -52,6 +52,7 @@ pub fn test_server() -> Server {
 
 /// Listens on a free loopback port, real or simulated, and returns its address too.
 pub fn local_listener() -> (Listener, SocketAddr) {
+    rig::raise_file_limit();
     let listener = Listener::bind(&[([127, 0, 0, 1], 0).into()]).expect("loopback has free ports");
     let address = listener.local_addr().unwrap();
     (listener, address)

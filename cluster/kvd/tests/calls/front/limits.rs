@@ -50,16 +50,18 @@ fn connections_are_limited() {
 /// may come from a server.
 #[test]
 fn silent_connections_are_closed_in_favour_of_new_ones() {
-    let server = Server::start(Limits { connections: 150, ..Limits::default() });
-    // These exceed the limit and the 100 spare connections beyond it.
-    let mut silent: Vec<TcpStream> = (0..400).map(|_| server.connect()).collect();
+    rig::in_own_process(|| {
+        let server = Server::start(Limits { connections: 150, ..Limits::default() });
+        // These exceed the limit and the 100 spare connections beyond it.
+        let mut silent: Vec<TcpStream> = (0..400).map(|_| server.connect()).collect();
 
-    // These bytes begin the protocol between servers, which then waits for a hello.
-    let mut peer = server.send(wire::MAGIC);
-    let began = labrt::now();
-    assert_eq!(until_closed(&mut peer), "", "wire closes the connection if no hello arrives");
-    assert!(began.elapsed() > Duration::from_secs(1), "the peer was refused immediately");
-    assert_eq!(until_closed(&mut silent[0]), "", "the oldest connection has made way");
+        // These bytes begin the protocol between servers, which then waits for a hello.
+        let mut peer = server.send(wire::MAGIC);
+        let began = labrt::now();
+        assert_eq!(until_closed(&mut peer), "", "wire closes the connection if no hello arrives");
+        assert!(began.elapsed() > Duration::from_secs(1), "the peer was refused immediately");
+        assert_eq!(until_closed(&mut silent[0]), "", "the oldest connection has made way");
+    });
 }
 
 /// Otherwise the connections of machines that lost their power would stay for ever.
@@ -254,31 +256,36 @@ fn assert_refused_for_memory(mut stream: TcpStream, error_kind: &str) {
 /// limit.
 #[test]
 fn answers_that_nobody_reads_are_limited() {
-    let buffered_bytes = 20 << 20;
-    let limits = Limits { buffered_bytes, patience: Duration::from_secs(2), ..Limits::default() };
-    let server = Server::start(limits);
-    let mut stream = server.connect();
-    exchange_raw(&mut stream, &set_command("big", 1_000_000), "+OK\r\n");
+    rig::in_own_process(|| {
+        let buffered_bytes = 20 << 20;
+        let limits =
+            Limits { buffered_bytes, patience: Duration::from_secs(2), ..Limits::default() };
+        let server = Server::start(limits);
+        let mut stream = server.connect();
+        exchange_raw(&mut stream, &set_command("big", 1_000_000), "+OK\r\n");
 
-    // 100 clients with 7 MB each. The operating system buffers a part of this.
-    let mut greedy: Vec<TcpStream> = (0..100).map(|_| server.connect()).collect();
-    for stream in &mut greedy {
-        let _ = stream.write_all(format!("MGET{}\r\n", " big".repeat(7)).as_bytes());
-    }
-    assert!(server.serves());
+        // 100 clients with 7 MB each. The operating system buffers a part of this.
+        let mut greedy: Vec<TcpStream> = (0..100).map(|_| server.connect()).collect();
+        for stream in &mut greedy {
+            let _ = stream.write_all(format!("MGET{}\r\n", " big".repeat(7)).as_bytes());
+        }
+        assert!(server.serves());
 
-    // Two connections stay: that of the writer, and the one that asks for the count. A busy machine
-    // needs some time for 700 MB of answers.
-    let timeout = Duration::from_secs(60);
-    rig::wait_until("the greedy clients are disconnected", timeout, || server.client_count() <= 2);
+        // Two connections stay: that of the writer, and the one that asks for the count. A busy
+        // machine needs some time for 700 MB of answers.
+        let timeout = Duration::from_secs(60);
+        rig::wait_until("the greedy clients are disconnected", timeout, || {
+            server.client_count() <= 2
+        });
 
-    for stream in &mut greedy {
-        let mut answer = Vec::new();
-        let _ = stream.read_to_end(&mut answer); // some connections are reset
-        assert!(
-            answer.len() < 7_000_000,
-            "the client got its whole answer instead of being disconnected"
-        );
-    }
-    assert!(server.serves());
+        for stream in &mut greedy {
+            let mut answer = Vec::new();
+            let _ = stream.read_to_end(&mut answer); // some connections are reset
+            assert!(
+                answer.len() < 7_000_000,
+                "the client got its whole answer instead of being disconnected"
+            );
+        }
+        assert!(server.serves());
+    });
 }

@@ -24,6 +24,8 @@ struct Server {
 impl Server {
     /// Starts the server on a free port, and waits until it has elected itself.
     fn start(limits: Limits) -> Server {
+        rig::raise_file_limit();
+
         let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
         let server = daemon::config::Config {
             id: 1,

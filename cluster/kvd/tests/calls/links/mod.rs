@@ -62,24 +62,28 @@ fn check_everything(settings: &[Setting]) {
 
 #[test]
 fn everything_works_with_tls_and_a_reader_that_pauses() {
-    let for_clients = Conditions { pause: PAUSE, ..Conditions::default() };
-    check_everything(&[Setting { has_tls: true, for_clients, ..Setting::default() }]);
+    rig::in_own_process(|| {
+        let for_clients = Conditions { pause: PAUSE, ..Conditions::default() };
+        check_everything(&[Setting { has_tls: true, for_clients, ..Setting::default() }]);
+    });
 }
 
 #[test]
 #[ignore = "endurance"]
 fn everything_works_over_every_supported_link() {
-    let near = Conditions::default();
-    let far = Conditions { delay: DELAY, per_kib: PER_KIB, ..Conditions::default() };
-    let near_reader = Conditions { pause: PAUSE, ..near };
-    let far_reader = Conditions { pause: PAUSE, ..far };
-    check_everything(&[
-        Setting { has_tls: false, for_clients: near_reader, for_servers: near },
-        Setting { has_tls: false, for_clients: far_reader, for_servers: near },
-        Setting { has_tls: true, for_clients: far_reader, for_servers: near },
-        Setting { has_tls: false, for_clients: far_reader, for_servers: far },
-        Setting { has_tls: true, for_clients: far_reader, for_servers: far },
-    ]);
+    rig::in_own_process(|| {
+        let near = Conditions::default();
+        let far = Conditions { delay: DELAY, per_kib: PER_KIB, ..Conditions::default() };
+        let near_reader = Conditions { pause: PAUSE, ..near };
+        let far_reader = Conditions { pause: PAUSE, ..far };
+        check_everything(&[
+            Setting { has_tls: false, for_clients: near_reader, for_servers: near },
+            Setting { has_tls: false, for_clients: far_reader, for_servers: near },
+            Setting { has_tls: true, for_clients: far_reader, for_servers: near },
+            Setting { has_tls: false, for_clients: far_reader, for_servers: far },
+            Setting { has_tls: true, for_clients: far_reader, for_servers: far },
+        ]);
+    });
 }
 
 /// Repeats `attempt` while the cluster itself reports a passing problem, such as the election that
