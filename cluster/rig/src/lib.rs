@@ -28,7 +28,7 @@ pub use folder::Folder;
 pub use http::{get, wait_until_ready};
 pub use open_files::{in_own_process, raise_file_limit};
 pub use ports::Ports;
-pub use process::{Process, is_installed, succeeds, text, this_test};
+pub use process::{Process, is_installed, kill, succeeds, text, this_test};
 pub use proxy::{Conditions, Proxy};
 pub use servers::Servers;
 pub use wait::{wait_for, wait_for_ok, wait_until};

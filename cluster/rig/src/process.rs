@@ -1,5 +1,6 @@
 //! Single processes: those that run in the background, and commands that run to their end.
 
+use std::fmt::Display;
 use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
@@ -70,9 +71,7 @@ impl Process {
     /// Sends a signal by name, such as `STOP`, unless the process has exited.
     pub fn signal(&mut self, signal: &str) {
         if self.is_running() {
-            succeeds(
-                Command::new("kill").arg(format!("-{signal}")).arg(self.child.id().to_string()),
-            );
+            succeeds(&mut kill(signal, self.child.id()));
         }
     }
 
@@ -110,6 +109,14 @@ pub fn this_test(name: &str) -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--exact", name, "--nocapture"]);
     command
+}
+
+/// A command that sends a signal by name, such as `STOP`, to a process, or to a group if `id` is
+/// negative. It uses the shell's own `kill`, because small containers lack the program.
+pub fn kill(signal: &str, id: impl Display) -> Command {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", r#"kill -s "$0" -- "$1""#, signal, &id.to_string()]);
+    shell
 }
 
 /// Runs a command that must succeed, and returns its standard output.

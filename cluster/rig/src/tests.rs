@@ -79,7 +79,7 @@ fn signals_arrive_and_nothing_is_left_behind() {
     drop(servers);
 
     // Signal 0 only asks whether the process exists.
-    let exists = Command::new("kill").args(["-0", &id]).output().unwrap().status.success();
+    let exists = crate::kill("0", id).output().unwrap().status.success();
     assert!(!exists, "the suspended server has survived");
     assert!(!folder.exists(), "the folder was left behind");
 }

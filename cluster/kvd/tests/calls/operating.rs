@@ -196,7 +196,7 @@ fn as_process_1(program: &str) -> Command {
 fn terminate_child_of(unshare: &Process) {
     let pid = unshare.child.id();
     let child_pid = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
-    rig::succeeds(Command::new("kill").args(["-TERM", child_pid.trim()]));
+    rig::succeeds(&mut rig::kill("TERM", child_pid.trim()));
 }
 
 /// In a container, the server is process 1, which gets only the signals that it handles.

@@ -317,7 +317,7 @@ fn spawn_crash(machines: &Machines, stop: Arc<AtomicBool>) -> JoinHandle<()> {
         let pid = std::fs::read_to_string(pid_file).unwrap_or_default();
         if !stop.load(Ordering::Acquire) && !pid.trim().is_empty() {
             // The process may have exited already.
-            let _ = Command::new("kill").args(["-KILL", pid.trim()]).output();
+            let _ = rig::kill("KILL", pid.trim()).output();
         }
     })
 }

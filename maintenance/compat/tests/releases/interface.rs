@@ -167,6 +167,6 @@ fn one_command_starts_three_servers() {
     kv(&["put", "greeting", "hello"]);
     assert_eq!(kv(&["get", "greeting"]), "hello\n");
     // As Ctrl-C does, this reaches all processes of the group.
-    succeeds(Command::new("kill").args(["-INT", "--", &format!("-{}", local.id())]));
+    succeeds(&mut rig::kill("INT", format!("-{}", local.id())));
     assert!(local.wait().unwrap().success());
 }

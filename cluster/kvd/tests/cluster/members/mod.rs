@@ -63,7 +63,7 @@ impl Replacement {
 
     /// Ends the command with SIGTERM.
     fn interrupt(mut self) {
-        Command::new("kill").arg(self.process.id().to_string()).status().unwrap();
+        rig::kill("TERM", self.process.id()).status().unwrap();
         self.process.wait().unwrap();
     }
 }
