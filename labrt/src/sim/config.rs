@@ -77,7 +77,7 @@ pub struct Config {
     /// CPU time that a task of the test may use without a switch. Default: 10 s.
     ///
     /// The limit in wall-clock time is thirty times as high, so that a busy machine does not make a
-    /// slow run fail.
+    /// slow run fail. Only Linux tells us the CPU time, so elsewhere that higher limit applies.
     pub runaway: Duration,
     /// Like `runaway`, for the tasks of all other nodes. It is lower because those do not run the
     /// linearizability checker. Default: 3 s.
@@ -112,6 +112,10 @@ pub struct Config {
     pub looks: bool,
     /// The policy that selects the next task. Default: all ready tasks have the same probability.
     pub policy: Policy,
+    /// Called on the thread that waits for the run, if the run seems to hang and the system cannot
+    /// tell that from a busy machine. The text says what is known. Default: does nothing.
+    #[doc(hidden)] // for the runner, which passes the text on to the user
+    pub on_suspected_hang: fn(&str),
 }
 
 impl Config {
@@ -133,6 +137,7 @@ impl Config {
             goes_on: false,
             looks: false,
             policy: Policy::default(),
+            on_suspected_hang: |_| {},
         }
     }
 

@@ -48,3 +48,12 @@ pub(crate) fn report_foreign_use(run: RunId, object: &'static str, line: Line) {
     );
     progress.request_stop(FailureKind::ForeignThread, message);
 }
+
+/// Names the task or callback that is running, if this process has exactly one simulation.
+#[doc(hidden)] // for the runner, which ends a process that takes too much memory
+#[must_use]
+pub fn only_running_task() -> Option<String> {
+    let runs = LIVE_RUNS.lock();
+    let progress = runs.values().next().filter(|_| runs.len() == 1)?;
+    Some(progress.culprit().description)
+}

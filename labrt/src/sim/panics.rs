@@ -4,17 +4,20 @@
 //! The source line and the backtrace are visible only to a panic hook. So our hook stores them in a
 //! thread-local, from which [`take_panic`] collects them once the task has unwound.
 
+mod library;
 mod wording;
 
 use std::any::Any;
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::cell::Cell;
+use std::io::{self, Write as _};
 use std::panic::{self, AssertUnwindSafe, PanicHookInfo};
 use std::sync::Once;
 
 use super::context::{Context, context};
 use super::failure::{FailureKind, Observation};
-use super::world::{self, World};
+use super::world;
+pub(super) use library::LibraryPanic;
 use wording::{plain_message, user_frames};
 
 /// Stands in for the message of a panic whose payload is not a string.
@@ -44,14 +47,25 @@ pub(crate) fn install_hook() {
         let previous = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
             if context() == Context::Threads {
-                let _ = LAST_PANIC_PLACE
-                    .try_with(|cell| cell.set(info.location().map(ToString::to_string)));
                 previous(info);
+                on_panic_on_threads(info);
             } else {
                 on_panic(info);
             }
         }));
     });
+}
+
+/// Records the source line of a panic outside a simulation, which has already been printed.
+fn on_panic_on_threads(info: &PanicHookInfo<'_>) {
+    let caller = LibraryPanic::capture(info).and_then(|panic| panic.caller());
+    if let Some(caller) = &caller {
+        // Unlike `eprintln!`, this cannot panic, which in a hook would abort the process.
+        let _ = writeln!(io::stderr(), "note: the library that panicked was called at {caller}");
+    }
+
+    let place = caller.or_else(|| info.location().map(ToString::to_string));
+    let _ = LAST_PANIC_PLACE.try_with(|cell| cell.set(place));
 }
 
 /// Handles a panic on the OS thread of a simulation.
@@ -66,7 +80,12 @@ fn on_panic(info: &PanicHookInfo<'_>) {
     }
 
     LAST_PANIC.with(|cell| cell.set(Some(describe_panic(info))));
-    world::try_with_world(World::record_panic);
+    world::try_with_world(|world| {
+        world.record_panic();
+        if world.failure.is_none() {
+            *world.progress.library_panic.lock() = LibraryPanic::capture(info);
+        }
+    });
 }
 
 /// Names the task whose destructor has panicked while the task was already unwinding.

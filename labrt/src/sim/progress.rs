@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use super::failure::FailureKind;
 use super::ids::{NodeId, TaskNumber, TaskSlot};
+use super::panics::LibraryPanic;
 use super::world::VirtualTime;
 use crate::line::Line;
 use crate::threads::{ThreadSample, ThreadTimes};
@@ -35,6 +36,8 @@ pub(super) struct Progress {
     node_names: Mutex<Vec<String>>,
     /// The source of the simulation's CPU time, if the system has one.
     times: Mutex<Option<ThreadTimes>>,
+    /// The latest panic up to the failure of the run, if it was inside a library.
+    pub(super) library_panic: Mutex<Option<LibraryPanic>>,
 }
 
 /// What other threads ask of the simulation.
@@ -51,7 +54,8 @@ enum Request {
 /// An index that no task has, for when a timer callback runs.
 const NO_TASK: usize = usize::MAX;
 
-/// The task or callback that was running when a run was abandoned.
+/// The task or callback that was running when a run reached a limit.
+#[derive(Clone)]
 pub(super) struct Culprit {
     pub(super) description: String,
     pub(super) node: Option<String>,

@@ -19,7 +19,7 @@ use super::failure::{Failure, FailureKind};
 use super::foreign::LiveRun;
 use super::inspection::takes_looks;
 use super::panics::{install_hook, take_panic};
-use super::progress::Progress;
+use super::progress::{Culprit, Progress};
 use super::trace::{Divergence, Event};
 use super::watchdog::{Verdict, Watchdog};
 use super::world::{self, World, with_world};
@@ -160,15 +160,22 @@ fn await_outcome(config: &Config, progress: &Progress, outcome: &Receiver<Run<()
     let mut watchdog = Watchdog::new(config, progress);
     loop {
         match outcome.recv_timeout(watchdog.interval()) {
-            Ok(run) => return run,
+            Ok(mut run) => {
+                if let Err(failure) = &mut run.result
+                    && let Some(panic) = progress.library_panic.lock().take()
+                {
+                    panic.blame_caller(failure);
+                }
+                return run;
+            }
             Err(RecvTimeoutError::Disconnected) => {
                 return failed_setup(config, "the simulation's thread ended without a result");
             }
-            Err(RecvTimeoutError::Timeout) => {
-                if watchdog.check() == Verdict::Abandon {
-                    return abandoned_run(config, progress);
-                }
-            }
+            Err(RecvTimeoutError::Timeout) => match watchdog.check() {
+                Verdict::KeepWaiting => {}
+                Verdict::Warn(warning) => (config.on_suspected_hang)(&warning),
+                Verdict::Abandon(culprit) => return abandoned_run(config, progress, culprit),
+            },
         }
     }
 }
@@ -196,14 +203,13 @@ fn failed_setup(config: &Config, message: &str) -> Run<()> {
 
 /// The outcome of a run that ignored the request to stop. It counts as a runaway, because its OS
 /// thread is still running.
-fn abandoned_run(config: &Config, progress: &Progress) -> Run<()> {
+fn abandoned_run(config: &Config, progress: &Progress, culprit: Culprit) -> Run<()> {
     let (_, message) = progress.stop_reason().expect("a run is asked to stop for a reason");
     let message = format!(
         "{message}: an endless loop, or a lock that is not labrt's held by another task; its OS \
          thread is left behind"
     );
 
-    let culprit = progress.culprit();
     let failure = Failure {
         kind: FailureKind::Runaway,
         task: Some(culprit.description),
@@ -270,6 +276,8 @@ fn shut_down() {
     with_world(|world| world.is_ending = true);
     kill_tasks(None);
 
+    // If a destructor hangs from here on, the last task is not to blame.
+    with_world(|world| world.progress.record_callback());
     let inspectors = with_world(|world| std::mem::take(&mut world.inspections.inspectors));
     run_callback(Box::new(move || drop(inspectors)));
 

@@ -4,6 +4,7 @@
 mod lock_hints;
 mod lock_late_put;
 mod lock_reentry;
+mod panics;
 mod reports;
 mod stuck_locks;
 mod wrong_services;

@@ -49,10 +49,22 @@ fn parse_comparison<'a>(raw_message: &'a str, operator: &str) -> Option<FailedCo
     Some(FailedComparison { message: message.strip_prefix(": ").unwrap_or_default(), left, right })
 }
 
+/// Whether a source file belongs to the standard library, or to a crate from a registry. The former
+/// has another path if its sources are installed, or if the compiler comes from a distribution.
+pub(super) fn is_in_library(path: &str) -> bool {
+    const STD_PATHS: [&str; 4] =
+        ["/rustc/", "library/core/src/", "library/alloc/src/", "library/std/src/"];
+
+    // Cargo's folder is `registry/src/HOST-HASH`. A user's crate may be called `registry` too.
+    let in_registry = path.split_once("/registry/src/").and_then(|(_, rest)| rest.split_once('/'));
+    in_registry.is_some_and(|(folder, _)| folder.contains('-'))
+        || STD_PATHS.iter().any(|part| path.contains(part))
+}
+
 /// The frames of a backtrace that belong to the code under test, innermost first:
 /// `at ./src/raft.rs:43:9, in raft::raft::Raft::start`.
 pub(super) fn user_frames(backtrace: &str) -> Vec<String> {
-    const FRAMEWORK_PATHS: [&str; 4] = ["/rustc/", "/registry/", "labrt/src/", "runner/src/"];
+    const FRAMEWORK_PATHS: [&str; 2] = ["labrt/src/", "runner/src/"];
 
     // Each frame is a line `number: name`, usually followed by a line `at place`.
     let mut frames = Vec::new();
@@ -62,8 +74,9 @@ pub(super) fn user_frames(backtrace: &str) -> Vec<String> {
             if place.contains("labrt/src/sim/executor") {
                 break; // the bottom of the task
             }
+            let is_framework = FRAMEWORK_PATHS.iter().any(|part| place.contains(part));
             // If the C library has debug symbols, its frames have source locations too.
-            if place.contains(".rs:") && !FRAMEWORK_PATHS.iter().any(|part| place.contains(part)) {
+            if place.contains(".rs:") && !is_framework && !is_in_library(place) {
                 frames.push(format!("at {place}, in {name}"));
             }
         } else if let Some((_, frame)) = line.split_once(": ") {
@@ -75,23 +88,31 @@ pub(super) fn user_frames(backtrace: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{plain_message, user_frames};
+    use super::{is_in_library, plain_message, user_frames};
 
     #[test]
     fn only_frames_of_the_tested_code_are_shown() {
         let backtrace = "
             0: rust_begin_unwind
                 at /rustc/59/library/std/src/panicking.rs:689:5
-            1: raft::Raft::start
+            1: core::time::Duration::sub
+                at /home/a/.rustup/lib/rustlib/src/rust/library/core/src/time.rs:1201:31
+            2: raft::Raft::start
                 at ./src/raft.rs:43:9
-            2: {closure#0}
+            3: {closure#0}
                 at /labs/labrt/src/sim/executor.rs:146:13
-            3: start_thread
+            4: start_thread
                 at ./nptl/pthread_create.c:442:8";
         assert_eq!(user_frames(backtrace), ["at ./src/raft.rs:43:9, in raft::Raft::start"]);
         assert!(
             user_frames("  3: start_thread\n      at ./nptl/pthread_create.c:442:8").is_empty()
         );
+    }
+
+    #[test]
+    fn a_crate_called_registry_is_no_library() {
+        assert!(is_in_library("/cargo/registry/src/index.crates.io-1949/rand-0.9.0/src/rng.rs"));
+        assert!(!is_in_library("services/registry/src/machine/names.rs"));
     }
 
     /// The plain form of the message with which `body` panics.

@@ -19,7 +19,7 @@ pub(super) const NORMAL_RATE: u32 = 100;
 pub(crate) struct VirtualTime(u64);
 
 impl VirtualTime {
-    pub(super) const START: VirtualTime = VirtualTime(0);
+    pub(in crate::sim) const START: VirtualTime = VirtualTime(0);
     pub(super) const MAX: VirtualTime = VirtualTime(u64::MAX);
 
     #[inline]

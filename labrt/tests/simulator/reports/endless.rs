@@ -107,6 +107,31 @@ fn a_task_that_never_yields_is_a_runaway_and_named() {
     assert!(text.contains("task #1 server-2/endless (spawned at") && text.contains("200ms"));
 }
 
+/// The loop stops when it is asked to, but another task is slow to end, as when it has to free
+/// millions of messages that the loop has sent.
+#[test]
+fn a_slow_clean_up_does_not_shift_the_blame_for_a_runaway() {
+    static IS_REPORTED: AtomicBool = AtomicBool::new(false);
+    struct SlowToFree;
+    impl Drop for SlowToFree {
+        fn drop(&mut self) {
+            while !IS_REPORTED.load(Ordering::Relaxed) {
+                std::hint::spin_loop();
+            }
+        }
+    }
+
+    let failure = failure_of(Config::new(1).runaway(ms(200)), || {
+        let _queue = SlowToFree;
+        let due = labrt::now() + ms(5);
+        let _ = Node::new("server-2").spawn("looping", move || while labrt::now() < due {}).join();
+    });
+    IS_REPORTED.store(true, Ordering::Relaxed);
+
+    assert_eq!(failure.node.as_deref(), Some("server-2"), "{failure}");
+    assert_contains(&failure.to_string(), "in task #1 server-2/looping");
+}
+
 #[test]
 fn the_time_limit_ends_a_run() {
     let config = Config::new(1).time_limit(Duration::from_secs(2));
