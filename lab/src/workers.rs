@@ -6,4 +6,5 @@
 pub mod chunks;
 pub mod drive;
 mod interrupts;
+mod memory;
 pub mod worker;

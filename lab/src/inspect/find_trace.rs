@@ -84,7 +84,10 @@ fn create_trace(run: LastRun, choice: &TestChoice, search: &Search) -> Result<Pa
 
     let test = prepared.test.name();
     let newest = search.current_traces(test).into_iter().max_by_key(|path| modified(path));
-    newest.with_context(|| format!("no trace of {test} in {}", search.folder.display()))
+    newest.with_context(|| {
+        let folder = search.folder.display();
+        format!("no trace of {test} in {folder}: a run that hangs or ends its process leaves none")
+    })
 }
 
 /// Where to look for traces, and which ones count.

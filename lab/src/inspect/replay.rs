@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 
 use anyhow::{Context as _, Result, bail};
-use runner::{InputHead, ServerVariables};
+use runner::{InputHead, OutOfMemory, ServerVariables};
 
 use crate::binaries::{Build, Purpose, Selection, Test, absolute};
 use crate::cli::choice::{PartNames, TestChoice};
@@ -252,12 +252,18 @@ struct Exit {
     status: ExitStatus,
     /// Whether the test had reported its result by then.
     test_finished: bool,
+    out_of_memory: Option<OutOfMemory>,
 }
 
 impl PreparedRun {
     /// Repeats the run, and writes its report to `out`. Returns whether it repeats and passes.
     pub(crate) fn repeat(&self, out: &mut dyn Write) -> Result<bool> {
-        let Exit { status, test_finished } = self.run_process(out)?;
+        let Exit { status, test_finished, out_of_memory } = self.run_process(out)?;
+        if let Some(report) = out_of_memory {
+            writeln!(out, "FAIL {}\n  {}", report.headline(), report.hint())?;
+            return Ok(false);
+        }
+
         let was_killed = status.code().is_none();
         if was_killed || !test_finished {
             writeln!(out, "the test process exited during the run: {}", describe_exit(status))?;
@@ -284,7 +290,11 @@ impl PreparedRun {
 
         let mut output = Output::new([self.test.path.as_str()].into(), Style::Replay);
         let status = output.run(&mut command, out)?;
-        Ok(Exit { status, test_finished: output.has_ended() })
+        Ok(Exit {
+            status,
+            test_finished: output.has_ended(),
+            out_of_memory: output.out_of_memory().cloned(),
+        })
     }
 
     /// Handles a run whose process exits before it can write its files. The run is repeated, and

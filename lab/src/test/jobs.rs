@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use labrt::{Mutex, oneshot};
-use runner::{ServerVariables, shell_word};
+use runner::{MemoryLimit, ServerVariables, shell_word};
 
 use super::order::Order;
 use super::output::{Output, Style};
@@ -22,11 +22,12 @@ use crate::progress::StatusLine;
 const PROCESSES_AT_A_TIME: usize = 3;
 
 /// Runs the program that follows it, and prints the stacks of all threads when one overflows or the
-/// process exits. A task in an endless loop is still running then.
+/// process exits. A task in an endless loop is still running then. If it allocates, the top twenty
+/// frames may be those of the standard library.
 const DEBUGGER: &str = if cfg!(target_os = "macos") {
     "lldb --batch -o 'b exit' -o run -o 'bt all' -k 'thread backtrace -c 12' --"
 } else {
-    "gdb -batch -ex 'catch syscall exit_group' -ex run -ex 'thread apply all bt 12' --args"
+    "gdb -batch -ex 'catch syscall exit_group' -ex run -ex 'thread apply all bt 30' --args"
 };
 
 /// The test processes of one crate, or of the documentation.
@@ -81,7 +82,7 @@ impl Process {
             Some(seed) => format!("LAB_SEED={seed} "),
             None => self.assignments(&["LAB_SEED", "LAB_SEEDS"]),
         };
-        let settings = self.assignments(&["LAB_BACKEND", "LAB_SCHEDULE"]);
+        let settings = self.assignments(&["LAB_BACKEND", "LAB_SCHEDULE", MemoryLimit::VARIABLE]);
 
         let paths = self.tests.iter().map(String::as_str);
         let stuck_paths: Vec<&str> =
@@ -160,9 +161,9 @@ fn report_job(name: &str, results: Vec<oneshot::Receiver<Result<Finished>>>) -> 
         totals.add(finished.totals);
     }
 
-    let Totals { passed, failed, skips, .. } = &totals;
-    if passed + failed + skips.count() > 0 {
-        writeln!(io::stdout(), "{name}: {passed} passed, {failed} failed{}", skips.suffix())?;
+    let Totals { passed, failed, unfinished, skips, .. } = &totals;
+    if passed + failed + unfinished + skips.count() > 0 {
+        writeln!(io::stdout(), "{name}: {passed} passed, {failed} failed{}", totals.suffix())?;
     }
     Ok(totals)
 }

@@ -177,6 +177,12 @@ impl Request {
         self.args.is_on_threads(&self.settings)
     }
 
+    /// On threads, processes would disturb each other's timing. Under a memory limit, each of them
+    /// could take all of it.
+    pub(super) fn runs_one_process_at_a_time(&self) -> bool {
+        self.is_on_threads() || self.settings.memory_limit.is_some()
+    }
+
     pub(super) fn chosen_seed(&self) -> Option<u64> {
         self.args.seed.or(self.settings.seed)
     }

@@ -11,10 +11,12 @@ use std::collections::BTreeSet;
 use std::process::ExitStatus;
 
 use labrt::sim::FailureKind;
+use runner::{Cause, OutOfMemory};
 
 use super::failures::{self, Failure};
 use super::skips::Skips;
 use super::summary::Totals;
+use crate::binaries::test_name;
 use crate::worker::describe_exit;
 
 /// The number of tests that are named if a process has exited outside of any lab test.
@@ -30,6 +32,7 @@ pub(super) struct Results<'a> {
     counts: RunnerCounts,
     pub lab_tests: LabTests,
     pub skips: Skips,
+    pub out_of_memory: Option<OutOfMemory>,
 }
 
 /// The numbers of tests according to Rust's test runner.
@@ -39,6 +42,8 @@ struct RunnerCounts {
     passed: u64,
     failed: u64,
     ignored: u64,
+    /// The selected tests that it has called ignored so far. `ignored` is known only at the end.
+    seen_ignored: u64,
 }
 
 impl RunnerCounts {
@@ -57,7 +62,16 @@ pub(super) struct LabTests {
     pub time_s: f64,
     pub rpcs: u64,
     pub failures: Vec<Failure>,
-    pub last_passed: Option<String>,
+    /// The names of those that have passed, in that order.
+    pub passed: Vec<String>,
+}
+
+/// What has become of the selected tests.
+struct Verdicts {
+    passed: u64,
+    failed: u64,
+    /// See [`Totals::unfinished`].
+    unfinished: u64,
 }
 
 /// The tests in which a debugger would find an endless loop or a stack overflow.
@@ -100,8 +114,10 @@ impl<'a> Results<'a> {
         };
 
         let status = status.trim_start();
-        if status.starts_with("ok") || status.starts_with("ignored") {
+        if status.starts_with("ok") {
             self.not_passed.remove(path);
+        } else if status.starts_with("ignored") && self.not_passed.remove(path) {
+            self.counts.seen_ignored += 1;
         }
         status.strip_prefix("ok").unwrap_or(status)
     }
@@ -131,13 +147,18 @@ impl Results<'_> {
         }
     }
 
-    /// The test that the watchdog has stopped, or those that ran when a signal killed the process.
+    /// The test that the watchdog has stopped, the oldest one when the memory ran out, or those
+    /// that ran when a signal killed the process.
     pub(super) fn stuck(&self, status: ExitStatus) -> Option<Stuck<'_>> {
         let runaway = FailureKind::Runaway.to_string();
         let looping =
             self.lab_tests.failures.iter().find(|failure| failure.runs.cause.kind == runaway);
         if let Some(Failure { test, runs }) = looping {
             return Some(Stuck { tests: vec![test], seed: runs.seeds.first().copied() });
+        }
+
+        if let Some((test, seed)) = self.out_of_memory.as_ref().and_then(OutOfMemory::oldest_run) {
+            return Some(Stuck { tests: vec![test], seed });
         }
 
         let is_killed = status.code().is_none();
@@ -154,13 +175,16 @@ impl Results<'_> {
     pub(super) fn into_totals(mut self, name: &str, status: ExitStatus) -> Totals {
         self.skips.remove_expected(name);
 
-        let failed = self.counts.failed + self.unfinished_tests();
-        let passed = self.counts.passed.min(self.expected_tests().saturating_sub(failed));
+        let Verdicts { passed, failed, unfinished } = match &self.out_of_memory {
+            Some(report) => self.verdicts_before(report),
+            None => self.verdicts(),
+        };
         let problem = self.exit_problem(name, status);
         Totals {
             // The test runner counts a skipped test as passed.
             passed: passed.saturating_sub(self.skips.count()),
             failed,
+            unfinished,
             // An ignored example in the documentation is not an endurance test.
             ignored: if self.selected > 0 { self.counts.ignored } else { 0 },
             skips: self.skips,
@@ -170,9 +194,42 @@ impl Results<'_> {
             problems: Vec::from_iter(problem),
             leading_failure: failures::clearest(&self.lab_tests.failures).cloned(),
             unprinted: self.lab_tests.failures,
-            last_passed: self.lab_tests.last_passed,
+            last_passed: self.lab_tests.passed.pop(),
+            out_of_memory: self.out_of_memory,
             backtrace: None,
         }
+    }
+
+    /// The test runner's counts, in which a test that was not run after a hang has failed.
+    fn verdicts(&self) -> Verdicts {
+        let not_passed = self.counts.failed + self.unfinished_tests();
+        let passed = self.counts.passed.min(self.expected_tests().saturating_sub(not_passed));
+
+        let not_run = self.lab_tests.failures.iter().filter(|failure| was_not_run(failure)).count();
+        let unfinished = not_passed.min(not_run as u64);
+        Verdicts { passed, failed: not_passed - unfinished, unfinished }
+    }
+
+    /// The verdicts that were known when the memory ran out. The test runner has printed no counts.
+    fn verdicts_before(&self, report: &OutOfMemory) -> Verdicts {
+        let failures = self.lab_tests.failures.iter().filter(|failure| !was_not_run(failure));
+        let mut failed: BTreeSet<&str> = failures.map(|failure| failure.test.as_str()).collect();
+        failed.extend(report.culprit());
+
+        let passed = self.selected - self.not_passed.len() as u64 - self.counts.seen_ignored;
+        let mut verdicts = Verdicts { passed, failed: 0, unfinished: 0 };
+        for path in &self.not_passed {
+            let name = test_name(path);
+            if failed.contains(name) {
+                verdicts.failed += 1;
+            } else if self.lab_tests.passed.iter().any(|test| test == name) {
+                // Its own output has separated the test runner's `ok` from its path.
+                verdicts.passed += 1;
+            } else {
+                verdicts.unfinished += 1;
+            }
+        }
+        verdicts
     }
 
     /// How many tests should have ended. For doctests, only the test runner knows.
@@ -188,6 +245,10 @@ impl Results<'_> {
 
     /// A message if the process has exited early, or has failed although no test did.
     fn exit_problem(&self, name: &str, status: ExitStatus) -> Option<String> {
+        if let Some(report) = &self.out_of_memory {
+            return Some(report.to_string());
+        }
+
         let end = match status.code() {
             Some(code) => format!("exit code {code}"),
             None => describe_exit(status),
@@ -213,6 +274,10 @@ impl Results<'_> {
         let names: Vec<&str> = self.not_passed.iter().copied().take(MAX_NAMED_TESTS).collect();
         if names.is_empty() { "unknown".to_owned() } else { names.join(", ") }
     }
+}
+
+fn was_not_run(failure: &Failure) -> bool {
+    failure.runs.cause.kind == Cause::NOT_RUN
 }
 
 /// The last number that precedes `label` in `text`, or 0.

@@ -8,7 +8,7 @@ use std::io;
 use std::path::Path;
 
 use anyhow::Result;
-use runner::{Failed, Specificity};
+use runner::{Failed, OutOfMemory, Specificity};
 
 use super::TestArgs;
 use super::failures::{self, Failure};
@@ -28,6 +28,8 @@ const ENOUGH_SEEDS: u64 = 100;
 pub(super) struct Totals {
     pub passed: u64,
     pub failed: u64,
+    /// Tests without a verdict, because the memory ran out or another test hung.
+    pub unfinished: u64,
     /// Tests that were left out because they are marked `#[ignore]`.
     pub ignored: u64,
     pub skips: Skips,
@@ -42,6 +44,8 @@ pub(super) struct Totals {
     /// Failures that are still to be printed.
     pub unprinted: Vec<Failure>,
     pub last_passed: Option<String>,
+    /// The report of the first process that has ended at its memory limit.
+    pub out_of_memory: Option<OutOfMemory>,
     /// After an endless loop or a crash: the command that shows where it happens.
     pub backtrace: Option<String>,
 }
@@ -51,6 +55,7 @@ impl Totals {
     pub fn add(&mut self, later: Totals) {
         self.passed += later.passed;
         self.failed += later.failed;
+        self.unfinished += later.unfinished;
         self.ignored += later.ignored;
         self.skips.add(later.skips);
         self.lab_tests += later.lab_tests;
@@ -59,12 +64,13 @@ impl Totals {
         self.problems.extend(later.problems);
         self.leading_failure = self.leading_failure.take().or(later.leading_failure);
         self.unprinted.extend(later.unprinted);
+        self.out_of_memory = self.out_of_memory.take().or(later.out_of_memory);
         self.backtrace = self.backtrace.take().or(later.backtrace);
         self.last_passed = later.last_passed.or(self.last_passed.take());
     }
 
     pub fn is_pass(&self) -> bool {
-        self.failed == 0 && self.problems.is_empty()
+        self.failed == 0 && self.unfinished == 0 && self.problems.is_empty()
     }
 
     /// Prints the failures that were held back, and makes the clearest of them the leading one.
@@ -107,19 +113,29 @@ impl Totals {
     /// Prints the line that begins with `PASS` or `FAIL`.
     pub fn print_verdict(&self, with_statistics: bool) {
         let verdict = if self.is_pass() { "PASS" } else { "FAIL" };
-        let Totals { passed, failed, skips, .. } = self;
-        print!("{verdict}: {passed} tests passed, {failed} failed{}", skips.suffix());
+        let Totals { passed, failed, .. } = self;
+        print!("{verdict}: {passed} tests passed, {failed} failed{}", self.suffix());
         if self.lab_tests > 0 && with_statistics {
             print!("; {:.1} s of cluster time, {} RPCs", self.time_s, self.rpcs);
         }
         println!();
     }
 
-    /// The run that `lab log` should show: the leading failure, or else the last test that passed.
+    /// The counts that follow those of passed and failed tests, unless they are 0.
+    pub fn suffix(&self) -> String {
+        match self.unfinished {
+            0 => self.skips.suffix(),
+            count => format!(", {count} interrupted or not run{}", self.skips.suffix()),
+        }
+    }
+
+    /// The run that `lab log` should show: the leading failure, a run during which the memory ran
+    /// out, or else the last test that passed.
     pub fn run_to_remember(&self, args: &TestArgs) -> Option<LastRun> {
-        let (test, seed) = match &self.leading_failure {
-            Some(Failure { test, runs }) => (test, runs.seeds.first().copied()),
-            None => (self.last_passed.as_ref()?, None),
+        let (test, seed) = match (&self.leading_failure, &self.out_of_memory) {
+            (Some(Failure { test, runs }), _) => (test.as_str(), runs.seeds.first().copied()),
+            (None, Some(report)) => report.oldest_run()?,
+            (None, None) => (self.last_passed.as_deref()?, None),
         };
         Some(LastRun::new(args.parts.text(), test, seed))
     }

@@ -16,10 +16,11 @@ use std::time::Duration;
 use anyhow::Result;
 use labrt::Instant;
 use labrt::channel::{RecvTimeoutError, Sender, unbounded};
-use runner::Backend;
 use runner::protocol::{Line, RunRecord};
+use runner::{Backend, MemoryLimit, OutOfMemory, Settings};
 
 pub use super::interrupts::Interrupts;
+use super::memory::{Excess, MemoryShares};
 use crate::binaries::Test;
 use crate::chunks::{Chunk, Chunks};
 use crate::worker::{Message, Worker, describe_end};
@@ -103,7 +104,15 @@ pub fn drive(plan: &Plan<'_>, interrupts: &Interrupts, listener: &mut dyn Listen
     let (sender, messages) = unbounded();
     interrupts.send_to(&sender);
     let chunks = Chunks::new(plan.tests.len(), plan.seeds);
-    let mut pool = Pool { plan, chunks, workers: BTreeMap::new(), next_number: 0 };
+    let memory = memory_limit()?.map(|limit| MemoryShares::new(limit, plan.jobs, plan.tests.len()));
+    let mut pool = Pool {
+        plan,
+        chunks,
+        memory,
+        workers: BTreeMap::new(),
+        next_number: 0,
+        has_warned_of_hang: false,
+    };
 
     let started_at = labrt::now();
     let end = loop {
@@ -130,13 +139,22 @@ pub fn drive(plan: &Plan<'_>, interrupts: &Interrupts, listener: &mut dyn Listen
     Ok(end)
 }
 
+/// The limit in the environment. The other settings there do not apply to workers.
+fn memory_limit() -> Result<Option<MemoryLimit>> {
+    let lookup = |name| Ok(std::env::var(name).ok().filter(|_| name == MemoryLimit::VARIABLE));
+    Ok(Settings::from_lookup(lookup)?.memory_limit)
+}
+
 /// The running workers, and the seeds that wait for one.
 struct Pool<'a> {
     plan: &'a Plan<'a>,
     chunks: Chunks,
+    /// `None` if memory is not limited.
+    memory: Option<MemoryShares>,
     /// The workers by the numbers in their messages. A number is never reused.
     workers: BTreeMap<u64, Assignment>,
     next_number: u64,
+    has_warned_of_hang: bool,
 }
 
 /// A worker, and how far it has got with its chunk.
@@ -150,17 +168,27 @@ struct Assignment {
     last_line_at: Instant,
     /// Whether the worker was killed because it was silent for too long.
     timed_out: bool,
+    /// Its share of the memory, or 0 if there is no limit.
+    share_mb: u64,
+    /// Its last report, if it has exceeded that share.
+    out_of_memory: Option<OutOfMemory>,
 }
 
 impl Pool<'_> {
-    /// Starts workers until the plan allows no more, or all seeds are assigned.
+    /// Starts workers until the plan or the memory allows no more, or all seeds are assigned.
     fn start_workers(&mut self, messages: &Sender<Message>) -> Result<()> {
         let plan = self.plan;
         while self.workers.len() < plan.jobs
             && let Some(chunk) = self.chunks.take()
         {
+            let Some(share_mb) = self.available_share_mb(chunk.test) else {
+                self.chunks.put_back(chunk.test, chunk.seeds);
+                break;
+            };
+
             let (first, _) = chunk.seeds;
-            let variables = plan.worker_variables(chunk);
+            let mut variables = plan.worker_variables(chunk);
+            variables.push((MemoryLimit::VARIABLE, share_mb.to_string()));
             let test = &plan.tests[chunk.test];
             let worker = Worker::start(self.next_number, test, &variables, messages)?;
             let assignment = Assignment {
@@ -170,6 +198,8 @@ impl Pool<'_> {
                 next_seed: first,
                 last_line_at: labrt::now(),
                 timed_out: false,
+                share_mb,
+                out_of_memory: None,
             };
             self.workers.insert(self.next_number, assignment);
             self.next_number += 1;
@@ -177,22 +207,44 @@ impl Pool<'_> {
         Ok(())
     }
 
+    /// The [share](Assignment::share_mb) for a new worker of `test`, or `None` if it must wait.
+    fn available_share_mb(&self, test: usize) -> Option<u64> {
+        let Some(memory) = &self.memory else { return Some(0) };
+        memory.available_share_mb(test, self.workers.values().map(|worker| worker.share_mb).sum())
+    }
+
     /// Handles a report from worker `number`.
     fn on_line(&mut self, number: u64, line: Line, listener: &mut dyn Listener) {
+        if let Line::HangWarning(warning) = &line {
+            return self.warn_of_hang(warning);
+        }
         let Some(assignment) = self.workers.get_mut(&number) else { return };
         assignment.last_line_at = labrt::now();
 
         match line {
             Line::RunBegan(seed) => assignment.running_seed = Some(seed),
             Line::Marks(names) => listener.marks(names),
+            Line::OutOfMemory(report) => assignment.out_of_memory = Some(report),
             Line::RunEnded(record) => {
                 let Some(seed) = assignment.running_seed.take() else { return };
                 assignment.next_seed = seed + 1;
                 self.chunks.took(assignment.chunk.test, record.wall_s);
+                if let Some(memory) = &mut self.memory {
+                    memory.on_run_ended(assignment.chunk.test);
+                }
                 let outcome = Outcome { run: record, detail: Vec::new() };
                 listener.run(&self.plan.tests[assignment.chunk.test], seed, outcome);
             }
             _ => {}
+        }
+    }
+
+    /// Prints only the first warning, because one bug may make every run hang.
+    fn warn_of_hang(&mut self, warning: &str) {
+        if !std::mem::replace(&mut self.has_warned_of_hang, true) {
+            let timeout = self.plan.patience;
+            // Begin a new line, because the status line may be showing.
+            eprintln!("\n{warning} A sweep also gives up on any run after {timeout:?}.");
         }
     }
 
@@ -204,7 +256,23 @@ impl Pool<'_> {
         let (first, end) = chunk.seeds;
         let (status, stderr) = worker.wait()?;
 
-        if let Some(seed) = running_seed {
+        if let Some(seed) = running_seed
+            && let Some(report) = &assignment.out_of_memory
+            && let Some(memory) = &mut self.memory
+        {
+            // After the first seed, the memory may be what earlier runs have leaked.
+            if seed == first && memory.on_excess(chunk.test, assignment.share_mb) == Excess::Fail {
+                let kind = OutOfMemory::KIND.to_owned();
+                listener.run(
+                    test,
+                    seed,
+                    failed_outcome(kind, report.headline(), vec![report.hint()]),
+                );
+                self.chunks.put_back(chunk.test, (seed + 1, end));
+            } else {
+                self.chunks.put_back(chunk.test, (seed, end));
+            }
+        } else if let Some(seed) = running_seed {
             listener.run(test, seed, self.crash_outcome(status, &stderr, timed_out));
             self.chunks.put_back(chunk.test, (seed + 1, end));
         } else if next_seed > first {
@@ -231,12 +299,7 @@ impl Pool<'_> {
         } else {
             describe_end(status, stderr)
         };
-
-        let mut run = Box::<RunRecord>::default();
-        run.verdict = "fail".to_owned();
-        run.kind = Some(kind);
-        run.what = Some(message);
-        Outcome { run, detail: stderr[stderr.len().saturating_sub(DETAIL_LINES)..].to_vec() }
+        failed_outcome(kind, message, stderr[stderr.len().saturating_sub(DETAIL_LINES)..].to_vec())
     }
 
     /// A killed worker closes its output, and is then reaped like any other.
@@ -259,4 +322,13 @@ impl Pool<'_> {
         }
         Ok(())
     }
+}
+
+/// The outcome of a run that has ended its process, and so has sent no record.
+fn failed_outcome(kind: String, message: String, detail: Vec<String>) -> Outcome {
+    let mut run = Box::<RunRecord>::default();
+    run.verdict = "fail".to_owned();
+    run.kind = Some(kind);
+    run.what = Some(message);
+    Outcome { run, detail }
 }

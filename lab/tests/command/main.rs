@@ -3,6 +3,8 @@
 //! Most of them point `lab --binary` at this very test program, and let it run the tests in
 //! [`misbehaving`], which fail on purpose under [`bad_seeds`]. So nothing has to be compiled.
 
+#[cfg(unix)]
+mod accidents;
 mod chunks;
 mod crates;
 mod endurance;

@@ -157,6 +157,15 @@ impl Outcome {
             && self.wall >= HANG_WALL_TIME
     }
 
+    /// Whether the run may have left a thread behind: a task that never yields, or on threads
+    /// anything that hangs.
+    pub(crate) fn may_still_be_running(&self) -> bool {
+        match self.backend {
+            Backend::Sim => self.kind == Some(FailureKind::Runaway),
+            Backend::Threads => self.kind.is_some(),
+        }
+    }
+
     /// The failure that has stopped a simulated run.
     pub(crate) fn stopped(&self) -> Option<Stopped<'_>> {
         let held_lock = self.held_lock.as_ref().map(|lock| lock.text.as_str());

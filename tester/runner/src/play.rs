@@ -20,6 +20,7 @@ use crate::report::page_header;
 use crate::run::{Case, RunConfig, run_with};
 use crate::settings::Backend;
 use crate::test_id::TestId;
+use crate::watched::WatchedRun;
 
 /// The events of a run, in memory.
 #[derive(Default)]
@@ -43,7 +44,9 @@ pub(crate) fn serve(case: Case<'_>) -> Judgement {
         let head = serde_json::from_str(&input);
         let seed = head.map_or(case.options.seed, |head: InputHead| head.seed);
         let options = &case.options.clone().input(seed, input);
+        let watched = WatchedRun::begin(case.test, case.settings, seed);
         let (outcome, records) = run_and_collect_events(Case { options, ..case });
+        watched.end(&outcome);
         judgement.count(&outcome);
 
         let sent = send_page(key, &page_data(case.test, &outcome, records));

@@ -10,6 +10,7 @@ use std::io::{self, Write as _};
 use serde::{Deserialize, Serialize};
 
 use crate::cause::Failed;
+use crate::memory::OutOfMemory;
 use crate::settings::Backend;
 
 /// Separates the key from the data of a page. Such a line answers the input of a run in
@@ -104,6 +105,10 @@ pub enum Line {
     RunEnded(Box<RunRecord>),
     /// All coverage points that this process has declared, reached or not.
     Marks(Vec<String>),
+    /// A run seems to hang, which the user should learn now. This is no sign of progress.
+    HangWarning(String),
+    /// The process has reached its memory limit, and is about to exit.
+    OutOfMemory(OutOfMemory),
 }
 
 impl Line {

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::memory::MemoryLimit;
+
 /// The back end on which a body runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -70,6 +72,7 @@ pub enum Mode {
 /// | `LAB_HISTORY=dir` | also write the histories of passing runs to this directory |
 /// | `LAB_REPLAY=1` | run twice and write all files of the run to `target/lab/` |
 /// | `LAB_EXPECT=hash` | with `LAB_REPLAY`: the trace hash that the run must have |
+/// | `LAB_MEMORY_MB=n` | end the process at this [`MemoryLimit`]; 0 or unset means none |
 ///
 /// The `lab` command sets three more:
 ///
@@ -101,6 +104,8 @@ pub struct Settings {
     pub report: Option<String>,
     /// The command that repeats a failure, with `{test}` and `{seed}` to be filled in.
     pub repeat: Option<String>,
+    /// Handouts set this limit. It does not apply to the grader, which has one of its own.
+    pub memory_limit: Option<MemoryLimit>,
 }
 
 /// An invalid `LAB_*` variable.
@@ -137,7 +142,8 @@ pub enum SettingsError {
 }
 
 impl Settings {
-    /// All variables from which the settings are read.
+    /// The variables that `lab` removes when it chooses the runs of a process itself. These are all
+    /// from which the settings are read, except [`MemoryLimit::VARIABLE`].
     pub const VARIABLES: [&'static str; 14] = [
         "LAB_SEED",
         "LAB_SEEDS",
@@ -204,6 +210,12 @@ impl Settings {
             history: variables.text("LAB_HISTORY")?.map(PathBuf::from),
             report: variables.text("LAB_REPORT")?,
             repeat: variables.text("LAB_REPEAT")?,
+            memory_limit: match worker {
+                Some("graded") => None,
+                _ => {
+                    variables.number_at_least(MemoryLimit::VARIABLE, 0)?.and_then(MemoryLimit::new)
+                }
+            },
         })
     }
 

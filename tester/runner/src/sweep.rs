@@ -20,6 +20,7 @@ use crate::outcome::Outcome;
 use crate::report::{self, write_outputs};
 use crate::run::{Case, RunConfig, run_with};
 use crate::settings::Backend;
+use crate::watched::WatchedRun;
 
 /// After this many failures, no further seed is tried.
 const MAX_FAILURES: usize = 20;
@@ -134,7 +135,9 @@ fn spawn_worker(
             let Some(number) = progress.lock().claim_run(count) else { break };
             let seed = first_seed + number;
             let permit = Permit::take();
+            let watched = WatchedRun::begin(&test, &settings, seed);
             let outcome = run_with(settings.backend, seed, &options, RunConfig::default(), &body);
+            watched.end(&outcome);
             drop(permit);
 
             let written = write_outputs(&test, &settings, &outcome);
@@ -150,7 +153,9 @@ fn summarise(case: Case<'_>, count: u64, wall: Duration, progress: Progress) -> 
     let mut text = list_failures(case, count, &progress, &groups);
     text += &totals_line(case, wall, &progress);
 
-    if let Some((_, outcome)) = &progress.lowest_failure {
+    if let Some((seed, outcome)) = &progress.lowest_failure {
+        // The report repeats the run.
+        let _watched = WatchedRun::begin(case.test, case.settings, *seed);
         let description = report::describe(case, outcome);
         text += &description.text;
         // The lowest seed is in the first group, which gets the full report but keeps its seeds.

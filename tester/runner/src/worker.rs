@@ -15,6 +15,7 @@ use crate::outcome::Outcome;
 use crate::protocol::{Line, RunRecord};
 use crate::run::{Case, RunConfig, run_with};
 use crate::settings::{Backend, Mode};
+use crate::watched::WatchedRun;
 
 /// Executes the runs one after the other. Their records hold the verdicts, so the `#[test]`
 /// function itself always passes.
@@ -28,15 +29,18 @@ pub(crate) fn run_seeds(case: Case<'_>, first_seed: u64, count: u64, twice: bool
         if Line::RunBegan(seed).send(key).is_err() {
             break;
         }
-        let (outcome, record) = run_seed(case, settings.backend, seed, twice);
+        let watched = WatchedRun::begin(case.test, settings, seed);
+        let (outcome, mut record) = run_seed(case, settings.backend, seed, twice);
+        watched.end(&outcome);
         judgement.count(&outcome);
+        if outcome.kind == Some(FailureKind::Runaway) {
+            // The real clock has ended this run, so its hash is nothing to compare another with.
+            record.trace_hash = None;
+        }
 
         // A task that never yields, or a thread that hangs, would keep a core busy during later
         // runs.
-        let is_still_running = match outcome.backend {
-            Backend::Sim => outcome.kind == Some(FailureKind::Runaway),
-            Backend::Threads => outcome.kind.is_some(),
-        };
+        let is_still_running = outcome.may_still_be_running();
         if Line::RunEnded(Box::new(record)).send(key).is_err() || is_still_running {
             break;
         }

@@ -128,7 +128,8 @@ impl FolderWriter<'_> {
         if let Some(error) = log_error {
             self.list_error("log", &error);
         } else if first_run.is_hung() {
-            let line = "log: none, because repeating the run would take just as long";
+            let line = "log: none, because the run hangs; to see its events as they happen, put \
+                        LAB_LOG=debug before the command that runs the test";
             self.lines.push(line.to_owned());
         } else if first_run.seed.is_some() {
             if let Err(error) = page.read_files(self.folder) {

@@ -36,6 +36,12 @@ pub(crate) fn replay(case: Case<'_>, outcome: &Outcome, expected_hash: Option<u6
         // A run on threads has nothing to compare.
         return Replay { text, is_reproducible: true };
     };
+    if outcome.is_hung() {
+        let name = test.name();
+        let _ = writeln!(text, "{name} seed {seed}: fail; the run hangs, so it was made only once");
+        return Replay { text, is_reproducible: false };
+    }
+
     let unmet_hash = expected_hash.filter(|expected| *expected != hash);
     let _ = match (&divergence, unmet_hash) {
         (Some(divergence), _) => writeln!(text, "NOT REPEATABLE: {divergence}"),
