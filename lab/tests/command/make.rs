@@ -105,10 +105,43 @@ fn the_commands_of_a_handout_do_the_same_as_ours() {
         "hunt LAB=4c MINUTES=1",
         "determinism",
         "play LAB=4",
+        "raft1 RUN=-run␣3A",
+        "mr kvsrv1 lock1 rsm1 kvraft1 shardkv",
     ] {
         let Some(ours) = make(arguments, &exported) else { return };
         let in_handout = format!("-f lab/handout/data/make/commands.mk {arguments}");
         assert_eq!(make(&in_handout, &exported), Some(clean_run(&ours.printed)), "{arguments}");
+    }
+}
+
+/// A student's Makefile either includes our commands, or gets them through the `GNUmakefile` that
+/// an update has added.
+#[test]
+fn the_commands_of_a_handout_work_beside_the_rules_of_a_student() {
+    const OWN_RULES: &str = "first: ; @echo first\nrsm1: ; @echo mine\n";
+    let folder = tempfile::tempdir().unwrap();
+    let write = |name, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
+    std::fs::create_dir(folder.path().join("lab")).unwrap();
+    write("lab/commands.mk", include_str!("../../handout/data/make/commands.mk"));
+    write("GNUmakefile", include_str!("../../handout/data/make/GNUmakefile.template"));
+    for name_of_command in ["log", "sweep", "shardkv"] {
+        write(name_of_command, "");
+    }
+
+    let directory = folder.path().display().to_string().replace(' ', "␣");
+    for last_line in ["", "include lab/commands.mk\n"] {
+        write("Makefile", &format!("{OWN_RULES}{last_line}"));
+        for (arguments, expected) in [
+            ("sweep 4c SEEDS=9", "sweep --lab=4c --seeds=9"),
+            ("log", "log"),
+            ("raft1 RUN=-run␣3A", "test --run=-run 3A 3"),
+            ("shardkv", "test 5"),
+            ("rsm1", "mine"),
+            ("SEED=1", "first"),
+        ] {
+            let Some(outcome) = make(&format!("-C {directory} {arguments}"), &[]) else { return };
+            assert_eq!(outcome, clean_run(expected), "{arguments} with {last_line:?}");
+        }
     }
 }
 

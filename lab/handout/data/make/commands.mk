@@ -4,6 +4,7 @@ define HELP
 Test; each command takes SEED=n, SEEDS=n, BACKEND=threads and TEST=name
   make test-PART     one of the parts in README.md, as in make test-4c
   make test          all crates
+  make raft1         as at MIT, with RUN="-run 3A"; also mr kvsrv1 lock1 rsm1 kvraft1 shardkv
 Track down a failure (docs/testing/read-a-failure.md)
   make log           print the last run, with one column for each server
   make replay        LAB=4c TEST=name SEED=n: repeat one run, and save its timeline
@@ -42,3 +43,19 @@ test-endurance: ; @$(cargo-lab) test --endurance $(options)
 determinism: ; @$(cargo-lab) $@ LAB=3a-4c SEEDS=3 $(options)
 test log replay sweep hunt play: ; @$(cargo-lab) $@ $(options)
 $(part-names): ; @:
+
+# MIT's targets have no rules under their own names, so that yours take precedence.
+mit.mr := 1
+mit.kvsrv1 := 2 --suite=kvsrv1
+mit.lock1 := 2 --suite=lock1
+mit.raft1 := 3
+mit.rsm1 := 4a,4c --suite=rsm1
+mit.kvraft1 := 4b,4c --suite=kvraft1
+ifneq ($(strip $(foreach .goal,$(MAKECMDGOALS),$(mit.$(.goal)))),)
+.DEFAULT: # forgets that of a GNUmakefile, which make would warn of
+.DEFAULT: ; @$(cargo-lab) test $(or $(mit.$@),$(error No rule to make target '$@')) $(options)
+endif
+# A folder has this name, which .DEFAULT would call up to date.
+ifneq ($(filter shardkv,$(MAKECMDGOALS)),)
+shard%v: always ; @$(cargo-lab) test 5 $(options)
+endif
