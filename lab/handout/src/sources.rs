@@ -13,14 +13,21 @@ use crate::repository::git;
 const CARGO_CONFIG: &str = ".cargo/config.toml";
 /// That setting. It is relative, so a copy of the workspace needs an absolute path instead.
 const VENDORED: &str = "directory = \"vendor\"\n";
+/// Files without which a handout is incomplete, and which many users tell git to ignore.
+const OFTEN_IGNORED: [&str; 3] = [CARGO_CONFIG, "Cargo.lock", ".editorconfig"];
 
 /// The files under version control, and new ones that are not ignored, in the order of their paths.
-/// If `root` is not the top of a git repository, these are all files that no `.gitignore` names.
+/// If git cannot list the files of `root`, these are all files that no `.gitignore` names.
 pub fn tracked(root: &Path) -> Result<Vec<String>> {
     // Ask git only if `root` has its own `.git`. Otherwise git would use an enclosing repository,
     // which may ignore every file in `root`.
     let arguments = ["ls-files", "-z", "--cached", "--others", "--exclude-standard"];
     let listed = if root.join(".git").exists() { git(root, &arguments).ok() } else { None };
+    // If the user has made a repository of an archive, a global ignore file may hide these.
+    let listed = listed.filter(|listed| {
+        let is_listed = |name: &str| listed.split('\0').any(|other| other == name);
+        OFTEN_IGNORED.iter().all(|name| is_listed(name) || !root.join(name).exists())
+    });
 
     let mut names = BTreeSet::new();
     match listed {

@@ -9,6 +9,8 @@ use std::process::Command;
 
 use handout::{Asked, Plan, Track};
 
+use crate::git;
+
 // Git's options for who commits. `--update` recognises the generator's commits by their author.
 const GENERATOR: [&str; 4] = ["-c", "user.name=The labs", "-c", "user.email=labs@localhost"];
 const LEARNER: [&str; 4] = ["-c", "user.name=a", "-c", "user.email=a@localhost"];
@@ -28,7 +30,7 @@ impl Repository {
 
     /// The program `handout`, with this folder as the value of `--out` or `--update`.
     fn handout(&self, mode: &str, options: &[&str]) -> Command {
-        let mut handout = Command::new(env!("CARGO_BIN_EXE_handout"));
+        let mut handout = git::isolated(env!("CARGO_BIN_EXE_handout"));
         handout.current_dir(env!("CARGO_MANIFEST_DIR")).args(options).arg(mode).arg(&self.folder);
         handout
     }
@@ -43,7 +45,7 @@ impl Repository {
 
     /// Runs git, which must succeed. Returns all its output, including warnings.
     fn git(&self, arguments: &[&str]) -> String {
-        let output = Command::new("git").args(arguments).current_dir(&self.folder).output();
+        let output = git::isolated("git").args(arguments).current_dir(&self.folder).output();
         let output = output.unwrap();
         assert!(output.status.success(), "git {arguments:?}: {output:?}");
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
@@ -54,11 +56,11 @@ impl Repository {
         self.git(&[identity, &["commit", "--quiet", "--message=x"], options].concat());
     }
 
-    /// Runs the `git diff … >correction.patch` that an update has suggested, and returns the patch.
+    /// Runs the `git … >correction.patch` that an update has suggested, and returns the patch.
     fn suggested_patch(&self, update_output: &str) -> String {
-        let (_, command) = update_output.split_once("run: git diff ").unwrap();
-        let mut arguments = vec!["diff"];
-        arguments.extend(command.split(' ').take_while(|word| !word.starts_with('>')));
+        let (_, command) = update_output.split_once("run: git ").unwrap();
+        let arguments: Vec<&str> =
+            command.split(' ').take_while(|word| !word.starts_with('>')).collect();
         self.git(&arguments)
     }
 
@@ -127,6 +129,9 @@ fn an_edited_model_solution_can_be_tested() {
 /// A correction in the middle of a term changes nothing that the learner has written.
 #[test]
 fn a_handout_takes_corrections() {
+    if git::is_missing() {
+        return;
+    }
     let repo = Repository::new("corrected");
     let options = ["--labs", "3", "--solved", "2"];
     repo.generate(&options);
@@ -144,14 +149,15 @@ fn a_handout_takes_corrections() {
     repo.write("syllabus.md", "ours");
     repo.commit_all(&LEARNER, &[]);
 
-    // The update restores our files, and keeps everybody else's.
+    // The update restores our files, and keeps everybody else's, whatever the settings of git.
+    repo.write(".git/config", &(repo.read(".git/config") + git::AWKWARD_SETTINGS));
     let printed = repo.update(&options);
     assert_eq!(repo.read("raft/tests/lab/election_3a.rs"), test);
     assert_eq!(repo.read("raft/src/raft.rs"), "// mine");
     assert_eq!(repo.read("syllabus.md"), "ours");
     assert!(!repo.has("old.png") && repo.has("clippy.toml"));
     assert!(repo.has("Makefile") && !repo.has("GNUmakefile"));
-    assert_eq!(repo.git(&["status", "--short"]), "");
+    assert_eq!(repo.git(&["status", "--porcelain"]), "");
 
     // The patch for learners without a clone applies, although a file in it is binary.
     repo.write(".git/correction.patch", &repo.suggested_patch(&printed));
@@ -171,6 +177,9 @@ fn a_handout_takes_corrections() {
 #[ignore = "endurance"]
 fn a_correction_adds_the_make_commands_and_keeps_every_makefile() {
     const OWN_RULES: &str = "all: test-3a\ntest-3a: ; echo mine\n";
+    if git::is_missing() {
+        return;
+    }
     if Command::new("make").arg("--version").output().is_err() {
         return println!("SKIPPED: make is not installed");
     }
@@ -226,6 +235,9 @@ fn a_correction_adds_the_make_commands_and_keeps_every_makefile() {
 /// `kvraft/src/lib.rs`, without losing what the learner has written in that file.
 #[test]
 fn a_correction_adds_the_classic_lab() {
+    if git::is_missing() {
+        return;
+    }
     let repo = Repository::new("with-classic-lab");
 
     // Hand out lab 4, and let the learner change the crate's root.
@@ -253,6 +265,9 @@ fn a_correction_adds_the_classic_lab() {
 /// Earlier releases handed out labs 1 and 5 whatever was asked for. A correction keeps them.
 #[test]
 fn a_correction_keeps_the_labs_that_a_handout_came_with() {
+    if git::is_missing() {
+        return;
+    }
     let repo = Repository::new("with-all-labs");
     let root = handout::root().unwrap();
     let files = |labs| {
@@ -277,6 +292,9 @@ fn a_correction_keeps_the_labs_that_a_handout_came_with() {
 /// from `Cargo.lock`.
 #[test]
 fn the_first_build_changes_no_file() {
+    if git::is_missing() {
+        return;
+    }
     let repo = Repository::new("handout");
     repo.generate(&[]);
 

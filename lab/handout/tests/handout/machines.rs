@@ -7,6 +7,8 @@ use std::process::Command;
 
 use handout::{Asked, Plan, Track};
 
+use crate::git;
+
 fn empty_folder(name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let _ = fs::remove_dir_all(&folder);
@@ -39,9 +41,12 @@ fn default_handout(root: &Path, track: Track) -> Plan {
 /// that ignores it, and all its lines end in CRLF.
 #[test]
 fn an_archive_gives_the_same_handout_as_a_clone() {
+    if git::is_missing() {
+        return;
+    }
     let root = handout::root().unwrap();
     let outer = empty_folder("outer");
-    succeed(Command::new("git").args(["init", "--quiet"]).current_dir(&outer));
+    succeed(git::isolated("git").args(["init", "--quiet"]).current_dir(&outer));
     fs::write(outer.join(".gitignore"), "*\n").unwrap();
 
     let copy = outer.join("an archive");
@@ -79,24 +84,40 @@ fn a_copy_of_the_source_archive_finds_the_vendored_crates() {
 
 #[test]
 fn the_commit_of_a_handout_ignores_personal_settings() {
+    if git::is_missing() {
+        return;
+    }
     let home = empty_folder("personal");
-
-    // With these settings, signing a commit would fail, and two of its files would be ignored.
-    let settings = format!(
-        "[commit]\ngpgsign = true\n\
-         [gpg]\nprogram = false\n\
-         [core]\nexcludesFile = \"{}\"\n",
-        home.join("ignore").display()
-    );
+    let ignore_file = home.join("ignore");
+    let settings =
+        format!("{}[core]\nexcludesFile = \"{}\"\n", git::AWKWARD_SETTINGS, ignore_file.display());
     handout::write([("config", &*settings), ("ignore", "Cargo.lock\n.cargo/\n")], &home).unwrap();
 
     let out = home.join("labs");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_handout"));
+    let mut command = git::isolated(env!("CARGO_BIN_EXE_handout"));
     command.args(["--labs", "2", "--out"]).arg(&out).env("GIT_CONFIG_GLOBAL", home.join("config"));
-    succeed(&mut command);
+    // With this, git calls the ownership of every folder dubious: our sources, and the handout.
+    succeed(command.env("GIT_TEST_ASSUME_DIFFERENT_OWNER", "1"));
 
     let list = ["ls-tree", "--name-only", "HEAD", "Cargo.lock", ".cargo/config.toml"];
-    let committed = succeed(Command::new("git").args(list).current_dir(&out));
+    let committed = succeed(git::isolated("git").args(list).current_dir(&out));
     assert_eq!(committed, ".cargo/config.toml\nCargo.lock\n");
+
+    let log = ["log", "--format=%ae", "main"];
+    assert_eq!(succeed(git::isolated("git").args(log).current_dir(&out)), "labs@localhost\n");
+    let cargo_config = fs::read_to_string(out.join(".cargo/config.toml")).unwrap();
+    assert!(cargo_config.contains("\nLAB_MEMORY_MB = \"1024\"\n"), "{cargo_config}");
     fs::remove_dir_all(home).unwrap();
+}
+
+/// The user has run `git init` in an unpacked archive, and never commits a lock file.
+#[test]
+fn a_personal_ignore_file_hides_no_file_that_a_handout_needs() {
+    if git::is_missing() {
+        return;
+    }
+    let root = empty_folder("ignoring");
+    succeed(git::isolated("git").args(["init", "--quiet"]).current_dir(&root));
+    handout::write([("Cargo.lock", ""), (".git/info/exclude", "*.lock\n")], &root).unwrap();
+    assert_eq!(handout::tracked(&root).unwrap(), ["Cargo.lock"]);
 }
