@@ -8,7 +8,6 @@ mod searches;
 mod timeline;
 
 use std::io::IsTerminal as _;
-use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use std::{fmt, fs};
@@ -137,20 +136,12 @@ fn conclude<M: fmt::Display>(
                     .with_context(|| format!("cannot write {}", file.display()))?;
                 println!("  scenario: {}", file.display());
             }
-            println!("  columns: cargo lab log --file {}", shell_word(&folder.join(TRACE_FILE)));
+            let trace_file = runner::shell_word(&folder.join(TRACE_FILE).to_string_lossy());
+            println!("  columns: cargo lab log --file {trace_file}");
             println!("{search}: {}", statistics(progress));
             Ok(Verdict::Violation)
         }
     }
-}
-
-/// The path, with quotes if a shell needs them.
-fn shell_word(path: &Path) -> String {
-    let path = path.display().to_string();
-    if path.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)) {
-        return path;
-    }
-    format!("'{}'", path.replace('\'', r"'\''"))
 }
 
 /// Lists what these searches did not cover.

@@ -8,7 +8,6 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use super::command::{self, GRADE, path_word};
 use super::{CurrentGradeFile, CurrentKey, Inputs, State};
 use crate::grade::lateness::arrival::{self, Source};
 use crate::grade::lateness::calendar::Moment;
@@ -31,7 +30,6 @@ pub struct Assignment<'a> {
     pub teams: Option<&'a Teams>,
     pub dues: &'a BTreeMap<String, Due>,
     pub roster: RosterState<'a>,
-    pub term_option: TermOption<'a>,
     pub inputs: &'a Inputs,
     /// The inputs of the assignments that are due later.
     pub later: Vec<&'a Inputs>,
@@ -53,26 +51,30 @@ pub enum RosterState<'a> {
     Lost,
 }
 
-/// What a command has to say about the term file.
-pub enum TermOption<'a> {
-    Remembered,
-    Path(&'a Path),
-    NoTerm,
-}
-
 /// Why a result may differ from a fresh one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
+    /// The teams or the roster now give its uploads to other students.
     Authors,
+    /// Its uploads are gone, while most others are still there.
     Deleted,
+    /// Its tests have not all run.
     Unfinished,
+    /// Its uploads are new, have changed, or were only read.
     Uploads,
+    /// Its newest uploads got no grade, so an earlier grading counts.
     Failed,
+    /// The grade file has other settings, or the track differs.
     GradeFile,
+    /// Its secret seeds came from another key.
     Key,
+    /// A term file chose its commit or its penalty, and none is in use now.
     NoTerm,
+    /// The term file would let other commits compete.
     Commits,
+    /// The roster has a time that gives it another number of late days.
     Time,
+    /// It is late by a time that the roster no longer has.
     NoTime,
 }
 
@@ -81,9 +83,12 @@ pub struct Outdated {
     pub reason: Reason,
     /// The authors of these results, and of those that would replace them.
     pub students: BTreeSet<String>,
-    pub command: String,
-    /// Whether the command has words in capitals, for files that are no longer where they were.
-    pub has_placeholders: bool,
+    /// The names of the results, and of the entries that have none yet.
+    pub(super) names: BTreeSet<String>,
+    /// The absolute paths of the uploads that would be graded in their place.
+    pub(super) uploads: BTreeSet<String>,
+    /// Whether further uploads are needed, which are no longer where they were.
+    pub(super) lacks_uploads: bool,
 }
 
 /// Compares the results of an assignment with its inputs.
@@ -310,10 +315,10 @@ impl<'a> Check<'a> {
         (days_late(&time) != days_late(&report.sent)).then_some(reason)
     }
 
-    /// Says whom the results or entries with these names concern, and how to grade them afresh.
+    /// Says whom the results or entries with these names concern, and which uploads they need.
     fn describe(&self, reason: Reason, names: &BTreeSet<&str>) -> Outdated {
         let mut students = BTreeSet::new();
-        let mut paths = BTreeSet::new();
+        let mut uploads = BTreeSet::new();
         let mut lacks_uploads = false;
         for &name in names {
             let authors =
@@ -327,7 +332,7 @@ impl<'a> Check<'a> {
                 successors.is_empty() && (self.is_cleared || !self.assignment.is_deleted(name));
             for successor in successors {
                 let entry = &self.entries[successor];
-                paths.extend(paths_of(entry));
+                uploads.extend(paths_of(entry));
                 students.extend(entry.members.iter().cloned());
                 if entry.members.is_empty() {
                     students.insert(successor.to_owned());
@@ -335,70 +340,10 @@ impl<'a> Check<'a> {
             }
         }
 
-        let mut uploads = command::upload_words(&paths);
-        if lacks_uploads {
-            uploads.push(UPLOADS.to_owned());
-        }
-        let words = self.grading_command(reason, uploads);
-        let mut placeholders = vec![GRADE_FILE, KEY, ROSTER, UPLOADS];
-        placeholders.retain(|placeholder| words.iter().any(|word| word == placeholder));
-        let has_placeholders = !placeholders.is_empty();
-
-        let mut steps = Vec::new();
-        if matches!(reason, Reason::Authors | Reason::Deleted | Reason::Failed) {
-            // A command that is pasted with its placeholders must fail before it moves a result.
-            if has_placeholders {
-                steps.push(format!("ls -d {}", placeholders.join(" ").replace('@', "")));
-            }
-            steps.push(command::set_aside(self.assignment.folder, names));
-        }
-        steps.push(words.join(" "));
-        Outdated { reason, students, command: steps.join(" && "), has_placeholders }
-    }
-
-    /// The words of the command that grades these uploads with the present inputs.
-    fn grading_command(&self, reason: Reason, uploads: Vec<String>) -> Vec<String> {
-        if uploads.is_empty() {
-            return vec![command::table(self.assignment.folder)];
-        }
-
-        let grade_file = self.grade_file.as_ref();
-        let path = grade_file.and_then(|file| file.path.as_ref());
-        let mut words =
-            vec![format!("{GRADE} --points"), path.map_or(GRADE_FILE.to_owned(), path_word)];
-        if let Some(file) = grade_file.filter(|file| file.is_track_overridden) {
-            words.push(format!("--track {}", file.track));
-        }
-        if grade_file.is_none_or(|file| file.needs_key) {
-            let path = self.key.as_ref().and_then(|key| key.path.as_ref());
-            words.push("--secret".to_owned());
-            words.push(path.map_or(KEY.to_owned(), |path| format!("@{}", path_word(path))));
-        }
-
-        match self.assignment.term_option {
-            TermOption::Remembered => {}
-            TermOption::Path(path) => words.push(format!("--term {}", path_word(path))),
-            TermOption::NoTerm => words.push("--no-term".to_owned()),
-        }
-        if matches!(self.assignment.roster, RosterState::Lost) {
-            words.extend(["--roster", ROSTER].map(str::to_owned));
-        }
-
-        // An upload with a new stamp often has the same graded files, which need no second test.
-        if reason == Reason::Uploads {
-            words.push("--new".to_owned());
-        }
-        words.push(format!("--out {} --submission", path_word(self.assignment.folder)));
-        words.extend(uploads);
-        words
+        let names = names.iter().map(|&name| name.to_owned()).collect();
+        Outdated { reason, students, names, uploads, lacks_uploads }
     }
 }
-
-// The placeholders in a command.
-const GRADE_FILE: &str = "GRADE_FILE";
-const KEY: &str = "@KEY";
-const ROSTER: &str = "ROSTER";
-const UPLOADS: &str = "UPLOADS";
 
 impl Assignment<'_> {
     /// The uploads that are there now, by the name under which they would be graded.

@@ -10,8 +10,9 @@ use anyhow::Result;
 use super::totals::OtherClass;
 use super::{Lists, join_names};
 use crate::grade::course::Settings;
-use crate::grade::inputs::check::{self, Assignment, Outdated, Reason, RosterState, TermOption};
-use crate::grade::inputs::{Inputs, command};
+use crate::grade::inputs::Inputs;
+use crate::grade::inputs::check::{self, Assignment, Outdated, Reason, RosterState};
+use crate::grade::inputs::command::{self, TermOption, Update};
 use crate::grade::lateness::arrival::Source;
 use crate::grade::lateness::due::Due;
 use crate::grade::output::report::{Report, Status};
@@ -72,7 +73,6 @@ impl Lists<'_> {
                 teams: self.course.term.as_ref().map(|term| term.teams_of(folder.title)),
                 dues: folder.dues,
                 roster: self.roster_of(folder, later),
-                term_option: term_option(folder, term_path.as_deref()),
                 inputs: &folder.inputs,
                 later: later.iter().map(|folder| &folder.inputs).collect(),
                 // The unfinished gradings of this assignment have a line of their own.
@@ -84,8 +84,10 @@ impl Lists<'_> {
                     .push(format!("The results of {} cannot be checked: {error:#}", folder.title));
                 Vec::new()
             });
+            let term = term_option(folder, term_path.as_deref());
             for outdated in found {
-                remarks.push(self.remark(folder, &outdated, &results.folder));
+                let update = Update::new(&outdated, &assignment, term);
+                remarks.push(self.remark(folder, &outdated, &update, &results.folder));
                 students.extend(outdated.students);
             }
         }
@@ -145,13 +147,19 @@ impl Lists<'_> {
     }
 
     /// The finding, and below it the command, which also updates the tables in `own_folder`.
-    fn remark(&self, folder: &Folder, outdated: &Outdated, own_folder: &Path) -> String {
-        let Outdated { reason, students, command, has_placeholders } = outdated;
-        let finding = explain(*reason, &join_names(students.iter()));
+    fn remark(
+        &self,
+        folder: &Folder,
+        outdated: &Outdated,
+        update: &Update,
+        own_folder: &Path,
+    ) -> String {
+        let finding = explain(outdated.reason, &join_names(outdated.students.iter()));
+        let Update { line, has_placeholders } = update;
         let run =
             if *has_placeholders { "run this, with your files for the capitals" } else { "run" };
 
-        let mut remark = format!("In {}, {finding} {run}:\n  $ {command}", folder.title);
+        let mut remark = format!("In {}, {finding} {run}:\n  $ {line}", folder.title);
         if folder.title != self.title {
             remark += &format!(" && {}", command::table(own_folder));
         }
