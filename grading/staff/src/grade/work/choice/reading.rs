@@ -46,16 +46,14 @@ impl Chooser<'_> {
     /// from a template does not contain the staff's commit, so we have to judge by the files.
     ///
     /// The template may come from an earlier release, whose files differ from today's handout. We
-    /// assume so if each own file that should have a `todo!` still has one, and files that students
-    /// do not edit differ too.
+    /// assume so if each own file that should have a `todo!` still has one.
     fn is_handout(&self, first: &Submission) -> bool {
         const STUB: &str = "todo!(";
         let mut stubs = Vec::from_iter(first.files_in(self.assignment.own));
         stubs.retain(|(path, _)| self.handout_text(path).is_some_and(|text| text.contains(STUB)));
 
         let is_unfinished = !stubs.is_empty() && stubs.iter().all(|(_, text)| text.contains(STUB));
-        let is_earlier_handout = is_unfinished && !first.ignored.is_empty();
-        self.is_unchanged(first) || is_earlier_handout
+        self.is_unchanged(first) || is_unfinished
     }
 
     fn handout_text(&self, path: &str) -> Option<&str> {

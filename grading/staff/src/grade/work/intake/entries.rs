@@ -21,6 +21,9 @@ pub const MAX_UNPACKED_BYTES: u64 = 256 << 20;
 const MAX_TAR_BYTES: u64 = 16 << 30;
 /// Directories that cargo, git, macOS and editors generate.
 const SKIPPED: [&str; 6] = ["target", ".git", "__MACOSX", ".idea", ".vscode", ".vs"];
+/// Directories in which editors keep a copy of each saved version of a file.
+const EDITOR_HISTORIES: [&str; 5] =
+    [".history", ".lh", ".localhistory", ".vshistory", ".ipynb_checkpoints"];
 /// Metadata files that desktop environments create. macOS stores attributes in files that begin
 /// with `._`.
 const JUNK: [&str; 3] = [".DS_Store", "Thumbs.db", "desktop.ini"];
@@ -81,7 +84,9 @@ pub fn clean_path(path: &str) -> Option<String> {
         match component {
             "" | "." => {}
             ".." => _ = components.pop(),
-            _ if SKIPPED.contains(&component) => return None,
+            _ if SKIPPED.contains(&component) || EDITOR_HISTORIES.contains(&component) => {
+                return None;
+            }
             _ => components.push(component),
         }
     }
@@ -234,8 +239,12 @@ fn list_tar(reader: impl Read) -> Result<Entries> {
     for file in tar::Archive::new(reader.take(MAX_TAR_BYTES)).entries().context(damaged)? {
         let mut file = file.context(damaged)?;
         let kind = file.header().entry_type();
+        // `git archive` records its commit in a global header, which looks like a file.
+        if kind.is_dir() || kind.is_pax_global_extensions() {
+            continue;
+        }
         let name = String::from_utf8_lossy(&file.path_bytes()).into_owned();
-        let Some(name) = clean_path(&name).filter(|_| !kind.is_dir()) else { continue };
+        let Some(name) = clean_path(&name) else { continue };
 
         // A hard link gets a copy of its target, which counts towards the limit once more.
         let (size, content) = match hard_link_target(&file, &entries) {

@@ -16,6 +16,7 @@
 mod entries;
 mod inventory;
 mod modules;
+mod received;
 mod relevance;
 mod root;
 mod selection;

@@ -50,6 +50,11 @@ impl Root {
         Ok(None)
     }
 
+    /// The path under which a file of the handout would have been sent.
+    pub fn sent_path(&self, name: &str) -> Option<String> {
+        Some(format!("{}{}", self.folder, name.strip_prefix(&self.missing)?))
+    }
+
     /// The path of a submitted file in the handout, or `None` if it lies outside of the project.
     pub fn path_in_handout(&self, path: &str) -> Option<String> {
         Some(format!("{}{}", self.missing, path.strip_prefix(&self.folder)?))

@@ -12,6 +12,7 @@ use lab::rules::{self, Finding, Rule};
 
 use super::entries::{Content, Entries, Entry, MAX_COMPARED_BYTES};
 use super::modules::spare_copies;
+use super::received::Received;
 use super::root::Root;
 use super::text::{decode, with_lf};
 use super::{MAX_FILE_BYTES, Submission};
@@ -28,6 +29,10 @@ enum FileKind {
     Given,
     /// A given file that the student has changed. The handout's version is used instead.
     ChangedGiven,
+    /// A file in which students write, but not for this assignment.
+    OtherLab,
+    /// A file that the handout lacks, outside of the editable folders.
+    Added,
     /// A build script that the student has added, which breaks a rule.
     BuildScript,
     Ignored {
@@ -35,43 +40,75 @@ enum FileKind {
     },
 }
 
+/// The files that do not count, of those kinds of which a submission may have dozens.
+#[derive(Default)]
+struct UnusedFiles {
+    added: Vec<String>,
+    changed: Vec<String>,
+    of_other_labs: Vec<String>,
+}
+
+impl UnusedFiles {
+    /// A line of the report for each kind. Other labs are named only by their folders.
+    fn lines(&self) -> Vec<String> {
+        let folders = self.of_other_labs.iter().filter_map(|name| name.split_inclusive('/').next());
+        let mut other_labs: Vec<String> = folders.map(str::to_owned).collect();
+        other_labs.dedup();
+        let not_graded = match self.added.len() {
+            1 => "is not one of the files that are graded",
+            _ => "are not among the files that are graded",
+        };
+
+        let mut lines = Vec::new();
+        for (names, reason) in [
+            (&self.added, not_graded),
+            (&self.changed, "changes are ignored; the current handout's version is used"),
+            (&other_labs, "any work there on other labs is not used for this assignment"),
+        ] {
+            if !names.is_empty() {
+                lines.push(format!("{}: {reason}", short_list(names, MAX_LISTED_FILES)));
+            }
+        }
+        lines
+    }
+}
+
 /// Takes the student's files, and lists the others that differ from the handout.
 pub(super) fn select_graded_files(entries: &Entries, handout: &Plan) -> Result<Submission> {
     let root = Root::find(entries, &handout.editable)?.ok_or_else(|| no_graded_files(entries))?;
+    let received = Received::read(entries, &root, handout);
 
     let mut submission = Submission::default();
     let mut total_bytes = 0;
-    let mut changed_given_files = Vec::new();
+    let mut unused = UnusedFiles::default();
     for (sent_path, entry) in entries {
         let Some(name) = root.path_in_handout(sent_path) else {
             submission.ignored.push(format!("{sent_path}: is outside of the project"));
             continue;
         };
-        match classify(&name, entry, handout) {
+        match classify(&name, entry, handout, &received) {
             FileKind::Graded => {
                 let text = read_graded_file(&name, entry, &mut total_bytes)?;
                 submission.files.insert(name, text);
             }
             FileKind::Given => {}
-            FileKind::ChangedGiven => changed_given_files.push(name),
+            FileKind::ChangedGiven => unused.changed.push(name),
+            FileKind::OtherLab => unused.of_other_labs.push(name),
+            FileKind::Added => unused.added.push(name),
             FileKind::BuildScript => submission.findings.push(build_script_finding(name)),
             FileKind::Ignored { reason } => submission.ignored.push(format!("{name}: {reason}")),
         }
     }
     check_has_code(&submission, entries)?;
 
-    if !changed_given_files.is_empty() {
-        let names = short_list(&changed_given_files, MAX_LISTED_FILES);
-        let line = format!("{names}: changes are ignored; the current handout's version is used");
-        submission.ignored.push(line);
-    }
+    submission.ignored.extend(unused.lines());
     submission.spare_copies = spare_copies(&submission.files, handout);
     submission.findings.extend(rules::search(&submission.files));
     Ok(submission)
 }
 
 /// Decides what to do with a file whose path in the handout is `name`.
-fn classify(name: &str, entry: &Entry, handout: &Plan) -> FileKind {
+fn classify(name: &str, entry: &Entry, handout: &Plan, received: &Received) -> FileKind {
     let path = Path::new(name);
     let original = handout.files.get(path);
     if matches!(entry.content, Content::Link) {
@@ -99,8 +136,10 @@ fn classify(name: &str, entry: &Entry, handout: &Plan) -> FileKind {
     }
     match original {
         Some(original) if has_same_lines(entry, &original.bytes) => FileKind::Given,
+        _ if received.is_editable(name) => FileKind::OtherLab,
+        _ if received.may_be_untouched(name, entry, handout) => FileKind::Given,
         Some(_) => FileKind::ChangedGiven,
-        None => FileKind::Ignored { reason: "is not one of the files that are graded" },
+        None => FileKind::Added,
     }
 }
 

@@ -361,3 +361,38 @@ fn a_folder_gives_the_files_of_the_learner_and_a_list_of_the_others() {
         !read_path(folder.path()).unwrap().ignored.iter().any(|line| line.contains("Makefile"))
     );
 }
+
+#[test]
+fn the_history_of_an_editor_is_left_out() {
+    for copy in [".history/raft/src/raft_1.rs", "raft/src/.ipynb_checkpoints/raft-checkpoint.rs"] {
+        let submission = read_bytes(&zip_of(&[AT_TOP[0], (copy, b"// old")])).unwrap();
+        assert!(submission.ignored.is_empty(), "{copy}");
+        assert_eq!(submission.sent.into_names(), ["raft/src/raft.rs"]);
+    }
+}
+
+#[test]
+fn untouched_files_of_a_handout_with_more_labs_are_not_named() {
+    // The checksums are those of "a\n".
+    let files: [File; 9] = [
+        ("labs/.cargo/provided.txt", b"ddeaa107 kv/tests/same.rs\nddeaa107 kv/tests/edited.rs\n"),
+        ("labs/editable.txt", b"raft/src/raft.rs\nkv/src/\n"),
+        IN_LABS[0],
+        ("labs/Makefile", b"for more labs"),
+        ("labs/kv/README.md", b""),
+        ("labs/kv/src/clerk.rs", b""),
+        ("labs/kv/src/server.rs", b""),
+        ("labs/kv/tests/edited.rs", b"b\n"),
+        ("labs/kv/tests/same.rs", b"a\r\n"),
+    ];
+    // Unlike a real handout, that of these tests lacks the two lists.
+    let expected = [
+        ".cargo/provided.txt, editable.txt, kv/tests/edited.rs: are not among the files that are \
+         graded",
+        "kv/: any work there on other labs is not used for this assignment",
+    ];
+    assert_eq!(read_bytes(&zip_of(&files)).unwrap().ignored, expected);
+
+    // Without the lists, there is still only a line for each kind.
+    assert_eq!(read_bytes(&zip_of(&files[2..])).unwrap().ignored.len(), 2);
+}
