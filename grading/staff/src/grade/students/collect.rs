@@ -66,6 +66,8 @@ fn hide_credentials(message: String, url: &str) -> String {
 /// Runs `git clone` with a timeout. Git's messages go to the file `log`.
 fn clone(url: &str, destination: &Path, log: &Path) -> Result<()> {
     let mut git = Command::new("git");
+    // The user's hooks and working tree have nothing to do with this clone.
+    git.args(["-c", "core.hooksPath=/dev/null"]).env_remove("GIT_WORK_TREE");
     git.args(["clone", "--quiet", "--bare", "--no-local", "--template=", "--", url]);
     git.arg(destination).env("GIT_ALLOW_PROTOCOL", "https:http:ssh:git:file");
     // A password prompt would block the grading of the whole class.

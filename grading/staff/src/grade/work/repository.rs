@@ -26,6 +26,10 @@ const STAFF_ADDRESSES: [&str; 2] = ["labs@localhost", "merge@localhost"];
 /// The name of the clone within its temporary folder.
 const CLONE: &str = "copy";
 
+/// Replaces the user's configuration. Submissions may belong to another user, and git would read
+/// the user's attributes even though no configuration names them.
+const CONFIG: &str = "[safe]\n\tdirectory = *\n[core]\n\tattributesFile = /dev/null\n";
+
 /// Makes `git log` print the fields that [`parse_commit`] reads. Each time appears twice, in
 /// seconds and as text.
 const LOG_FORMAT: &str = "--format=%H|%P|%at|%aI|%ct|%cI|%ce";
@@ -84,8 +88,7 @@ impl Repository {
         }
 
         let folder = TempDir::new().context("cannot write to the temporary folder")?;
-        // Submissions may belong to another user.
-        fs::write(folder.path().join("config"), "[safe]\n\tdirectory = *\n")?;
+        fs::write(folder.path().join("config"), CONFIG)?;
         let upstream_default = read_upstream_default(submission);
         let repository = Repository { folder, upstream_default, has_work_tree };
         let from = std::path::absolute(submission)?.display().to_string();
@@ -216,9 +219,17 @@ impl Repository {
     fn run_isolated_git(&self, arguments: &[&str], input: Stdio) -> Result<String> {
         let mut command = Command::new("git");
         command.current_dir(&self.folder).args(arguments).stdin(input);
+
+        // Variables can hold settings too, or name another repository, as they do in a hook.
+        for (name, _) in std::env::vars_os() {
+            if name.to_string_lossy().starts_with("GIT_") && name != "GIT_EXEC_PATH" {
+                command.env_remove(name);
+            }
+        }
         command
             .env("GIT_CONFIG_GLOBAL", self.folder.path().join("config"))
-            .env("GIT_CONFIG_NOSYSTEM", "1");
+            .env("GIT_CONFIG_NOSYSTEM", "1")
+            .env("GIT_ATTR_NOSYSTEM", "1");
 
         let output = command.output().context("cannot start git")?;
         if !output.status.success() {
