@@ -102,8 +102,10 @@ impl Grader {
         candidates: Vec<Candidate>,
         common: &Report,
     ) -> Result<Outcome> {
-        let contenders: Vec<Contender> =
-            candidates.into_iter().map(|candidate| self.check_rules(candidate, common)).collect();
+        let contenders: Vec<Contender> = candidates
+            .into_iter()
+            .map(|candidate| self.check_rules(candidate, common, task.tree))
+            .collect();
         let mut preliminary = task.preliminary_report(&contenders);
 
         if let Some(previous) = self.results.counted.get(task.name) {
@@ -155,7 +157,7 @@ impl Grader {
     }
 
     /// Starts the report of a version from the `common` facts and the rules that its source breaks.
-    fn check_rules(&self, candidate: Candidate, common: &Report) -> Contender {
+    fn check_rules(&self, candidate: Candidate, common: &Report, tree: &Tree) -> Contender {
         let Submission { findings, ignored, .. } = &candidate.submission;
         let is_rejected = findings.iter().any(|finding| self.grade_file.rejects(finding));
         let report = Report {
@@ -164,6 +166,7 @@ impl Grader {
             digest: candidate.submission.digest(),
             findings: findings.clone(),
             ignored: ignored.clone(),
+            replaced_solutions: tree.replaced_solutions(&candidate.submission),
             costs: self.grade_file.costs(findings),
             status: if is_rejected { Status::Rejected } else { Status::Unfinished },
             ..common.clone()

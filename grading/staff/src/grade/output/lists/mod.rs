@@ -11,6 +11,7 @@
 //! one command has graded the class or several at once.
 
 mod class_table;
+mod other_work;
 mod outdated;
 mod platform;
 mod remarks;
@@ -36,6 +37,9 @@ const GRADEBOOK: &str = "gradebook.csv";
 const TERM: &str = "term.csv";
 pub const NEEDS_A_LOOK: &str = "needs-a-look.txt";
 
+/// Tables show two decimals, so a smaller difference in points does not show.
+const ROUNDING: f64 = 0.005;
+
 /// The inputs to an assignment's tables, apart from its results.
 pub struct Lists<'a> {
     pub course: &'a Course,
@@ -56,7 +60,7 @@ pub enum Progress {
 pub struct ToReview {
     /// Problems of the class as a whole, a line each.
     pub remarks: Vec<String>,
-    /// The number of submissions without a grade or with a note.
+    /// The number of submissions that have a paragraph in the list.
     pub submissions: usize,
 }
 
@@ -78,6 +82,19 @@ impl<'a> Row<'a> {
 
     fn report(&self) -> Option<&'a Report> {
         self.counted.map(|counted| &counted.report)
+    }
+
+    /// The final points of graded work, unless they are full. A deduction by hand is left out,
+    /// because better work would not undo it.
+    fn points_if_not_full(&self) -> Option<f64> {
+        let report = self.report()?;
+        let points = final_points(report)?.max(self.adjusted.points?);
+        (points < report.max_points - ROUNDING).then_some(points)
+    }
+
+    /// Whether the staff has looked at `subject`, and named it in the reason of an adjustment.
+    fn is_settled(&self, subject: &str) -> bool {
+        self.adjusted.explanation.contains(subject)
     }
 }
 
@@ -125,6 +142,8 @@ impl Lists<'_> {
         let mut remarks = self.remarks(&class, &rows, &manual_changes, &results.folder);
         remarks.extend(self.adjustments_of_absent_teams(&class, &changes, results));
         self.write_tables(results, &rows, &others, &mut remarks)?;
+        let other_work = self.lines_on_other_work(&rows, &dues, &results.folder);
+        let submissions = remarks::submissions_to_review(results, &other_work);
 
         update_pages(&class, &changes, results)?;
         remarks.extend(remarks::changed_grades(results));
@@ -135,7 +154,7 @@ impl Lists<'_> {
                 remarks.extend(self.outdated_results(results, &class, &dues, &others)?)
             }
         }
-        write_review_list(results, remarks)
+        write_review_list(results, &submissions, remarks)
     }
 
     /// Writes the CSV files, and adds what the staff should know about them to `remarks`.
@@ -238,8 +257,11 @@ fn final_points(report: &Report) -> Option<f64> {
 }
 
 /// Writes [`NEEDS_A_LOOK`]: first the submissions that need attention, and then the remarks.
-fn write_review_list(results: &Results, remarks: Vec<String>) -> Result<ToReview> {
-    let submissions = remarks::submissions_to_review(results);
+fn write_review_list(
+    results: &Results,
+    submissions: &[String],
+    remarks: Vec<String>,
+) -> Result<ToReview> {
     let mut text = submissions.concat();
     for line in remarks::unfinished_gradings(results).iter().chain(&remarks) {
         text += &format!("{line}\n");

@@ -6,24 +6,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use super::{GRADEBOOK, Lists, ManualChanges, Row, join_names};
+use super::other_work::OtherWork;
+use super::{GRADEBOOK, Lists, ManualChanges, ROUNDING, Row, join_names};
 use crate::grade::inputs::Inputs;
 use crate::grade::lateness::due::Due;
 use crate::grade::lateness::term::Term;
 use crate::grade::lateness::{arrival, penalty};
 use crate::grade::output::by_hand::{self, Change};
 use crate::grade::output::report::{Report, Status};
-use crate::grade::output::results::{Counted, GradeChange, Results};
+use crate::grade::output::results::{Counted, GradeChange, Results, Work, read_report};
 use crate::grade::scoring::grade_file::GradeFile;
 use crate::grade::scoring::warnings::warnings;
+use crate::grade::sheet;
 use crate::grade::students::class::Class;
 use crate::grade::students::roster::Roster;
 
 /// How many lines of a submission's problems are quoted. A compiler may have printed hundreds.
 const MAX_PROBLEM_LINES: usize = 10;
-
-/// Tables show two decimals, so a smaller difference in points does not show.
-const ROUNDING: f64 = 0.005;
 
 pub(super) const STILL_GRADING: &str = "Grading is in progress, so this list is incomplete. If it \
                                         was interrupted, repeat the command with --new.";
@@ -52,6 +51,7 @@ impl Lists<'_> {
             remarks.extend(self.late_without_term(rows));
         }
         remarks.extend(changes.iter().filter_map(|change| unclear_adjustment(change, class)));
+        remarks.extend(replaced_solutions(rows));
         remarks.extend(mixed_keys(rows));
         if !Inputs::exist_in(folder) {
             remarks.extend(mixed_grade_files(rows));
@@ -86,6 +86,26 @@ impl Lists<'_> {
             }
         }
         remarks
+    }
+
+    /// The lines on work that perhaps should count, by the name of each result that has some.
+    pub(super) fn lines_on_other_work(
+        &self,
+        rows: &[Row],
+        dues: &BTreeMap<String, Due>,
+        folder: &Path,
+    ) -> BTreeMap<String, Vec<String>> {
+        let mut by_name = BTreeMap::new();
+        for row in rows {
+            let others = self.other_work(row, dues);
+            if !others.is_empty() {
+                by_name.insert(
+                    row.member.graded_as.clone(),
+                    describe_other_work(row, &others, folder),
+                );
+            }
+        }
+        by_name
     }
 
     fn late_without_term(&self, rows: &[Row]) -> Option<String> {
@@ -208,6 +228,34 @@ fn unclear_adjustment(change: &Change, class: &Class) -> Option<String> {
     Some(format!("{}, line {}: {} {problem}.", by_hand::FILE, change.line, change.name))
 }
 
+/// Reports students who have lost points with their own versions of files that were handed out
+/// solved. A failed test does not tell whose code is at fault, so any loss counts.
+fn replaced_solutions(rows: &[Row]) -> Option<String> {
+    let mut names = Vec::new();
+    let mut files = BTreeSet::new();
+    for row in rows.iter().filter(|row| row.points_if_not_full().is_some()) {
+        if let Some(report) = row.report()
+            && report.earned() < report.max_points - ROUNDING
+            && !report.replaced_solutions.is_empty()
+            && !report.replaced_solutions.iter().any(|file| row.is_settled(file))
+        {
+            names.push(&row.member.name);
+            files.extend(&report.replaced_solutions);
+        }
+    }
+
+    let example = format!("NAME,0,,your own {} counts", files.first()?);
+    Some(format!(
+        "These students have lost points, and were graded with files that differ from the solved \
+         ones in the handout ({}): {}. To use the handout's, remove theirs from the submissions, \
+         and grade with --new. To keep a grade, add `{example}` to {}. If the class builds on its \
+         own earlier labs, correct `solved` in the grade file.",
+        join_names(files.into_iter()),
+        join_names(names.into_iter()),
+        by_hand::FILE
+    ))
+}
+
 /// Reports students whose secret seeds differ from those of the rest of the class.
 fn mixed_keys(rows: &[Row]) -> Option<String> {
     let names = odd_ones_out(rows, |report| &report.key)?;
@@ -276,22 +324,66 @@ fn odd_ones_out(rows: &[Row], property: fn(&Report) -> &str) -> Option<String> {
     (!by_value.is_empty()).then(|| join_names(by_value.into_values().flatten()))
 }
 
-/// A paragraph for each submission without a grade or with a note.
-pub(super) fn submissions_to_review(results: &Results) -> Vec<String> {
-    results.counted.iter().filter_map(|(name, counted)| review_paragraph(name, counted)).collect()
+/// Says what has become of a student's other work, and how to settle the entry.
+fn describe_other_work(row: &Row, others: &[OtherWork], results: &Path) -> Vec<String> {
+    let name = &row.member.graded_as;
+    let grade = format!("The grade is {}", sheet::decimal(row.adjusted.points));
+
+    let mut lines = Vec::new();
+    for OtherWork { work: Work { folder, report, .. }, points } in others {
+        let place = format!("{} (see {name}/{folder})", report.state);
+        if report.status == Status::Graded {
+            lines.push(format!("  {grade}, but other work has scored {points:.2}: {place}."));
+            continue;
+        }
+
+        let status = report.status.label();
+        lines.push(format!("  {grade}, but newer work got none ({status}): {place}."));
+        if let Ok(Some(failure)) = read_report::<Report>(&results.join(name).join(folder)) {
+            lines.extend(quote_problems(&failure));
+        }
+    }
+
+    let hashes: Vec<&str> = others.iter().map(|other| other.work.hash.as_str()).collect();
+    lines.push(format!(
+        "  To settle this, grade the work that should count, or add this line to {}, with any \
+         further points in place of the 0:",
+        by_hand::FILE
+    ));
+    lines.push(format!("    {name},0,,we have also seen your files {}", hashes.join(" and ")));
+    lines
 }
 
-fn review_paragraph(name: &str, counted: &Counted) -> Option<String> {
+fn quote_problems(report: &Report) -> Vec<String> {
+    report.problems().lines().take(MAX_PROBLEM_LINES).map(|line| format!("    {line}")).collect()
+}
+
+/// A paragraph for each submission without a grade, with a note, or with lines on `other_work`.
+pub(super) fn submissions_to_review(
+    results: &Results,
+    other_work: &BTreeMap<String, Vec<String>>,
+) -> Vec<String> {
+    let mut paragraphs = Vec::new();
+    for (name, counted) in &results.counted {
+        let other_work = other_work.get(name).map_or(&[][..], Vec::as_slice);
+        paragraphs.extend(review_paragraph(name, counted, other_work));
+    }
+    paragraphs
+}
+
+fn review_paragraph(name: &str, counted: &Counted, other_work: &[String]) -> Option<String> {
     // A later grading that has failed does not count, but it is the one that needs attention.
     let newest = counted.newest_report();
-    if newest.remedy().is_empty() && newest.notes_for_staff().next().is_none() {
+    if newest.remedy().is_empty()
+        && newest.notes_for_staff().next().is_none()
+        && other_work.is_empty()
+    {
         return None;
     }
 
     let mut lines =
         vec![format!("{name} (grading {}): {}", counted.newest_number, newest.status.label())];
-    let problems = newest.problems();
-    lines.extend(problems.lines().take(MAX_PROBLEM_LINES).map(|line| format!("    {line}")));
+    lines.extend(quote_problems(newest));
     lines.extend(newest.notes_for_staff().map(|note| format!("  Note: {note}")));
     if !newest.remedy().is_empty() {
         lines.push(format!("  The student should {}", newest.remedy()));
@@ -303,5 +395,6 @@ fn review_paragraph(name: &str, counted: &Counted) -> Option<String> {
         ));
         lines.extend(counted.report.notes_for_staff().map(|note| format!("    Note: {note}")));
     }
+    lines.extend_from_slice(other_work);
     Some(lines.join("\n") + "\n\n")
 }

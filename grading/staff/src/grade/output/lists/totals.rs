@@ -105,6 +105,7 @@ impl Lists<'_> {
         let mut columns = Vec::new();
         for other in others {
             let scores = scores_in(other, &mut class, remarks);
+            remarks.extend(self.missing_results(other.assignment, &scores));
             columns.push(Column { title: &other.assignment.title, scores });
             remarks.extend(self.outdated_tables(other.assignment));
         }
@@ -113,6 +114,23 @@ impl Lists<'_> {
         columns.insert(own_column, Column { title: self.title, scores });
 
         TermTable::new(&students_of(&class), &columns, self)
+    }
+
+    /// A remark if an earlier assignment has neither results nor points that were set by hand.
+    fn missing_results(&self, other: &OtherAssignment, scores: &[Score]) -> Option<String> {
+        let term = self.course.term.as_ref()?;
+        // An assignment whose deadline is still incomplete sorts first, but lies ahead.
+        let was_due = other.is_earlier && term.has_deadline(&other.title);
+        let has_points = scores.iter().any(|score| score.points.is_some());
+        if !was_due || has_points || !other.results.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "{} has no results in {}, so the term's totals lack its points and late days. Grade it, \
+             copy its results there, or correct its section of the term file. Then run --table.",
+            other.title,
+            term.results_of(&other.title).display()
+        ))
     }
 
     /// A remark if the tables of another assignment no longer agree with the term file.

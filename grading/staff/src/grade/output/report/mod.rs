@@ -150,6 +150,9 @@ pub struct Report {
     pub findings: Vec<Finding>,
     /// The files that do not count, each with the reason.
     pub ignored: Vec<String>,
+    /// The files that the handout has solved, and of which the student's own version was graded.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub replaced_solutions: Vec<String>,
     pub tests: Vec<Scored>,
     /// Maps each failed test to the page that shows its first failing run.
     pub pictures: BTreeMap<String, String>,

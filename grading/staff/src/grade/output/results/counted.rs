@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 
 use super::files::{Grading, REPORT, copy_grading, migrate_legacy_grading, read_report};
+use super::work::Work;
 use crate::grade::lateness::arrival::Arrival;
 use crate::grade::lateness::calendar::Moment;
 use crate::grade::lateness::due::Due;
@@ -28,6 +29,8 @@ pub struct Counted {
     pub newest_number: u64,
     /// The newest grading after this one that has failed, for example because it did not build.
     pub later_failure: Option<Report>,
+    /// The work of all gradings of the submission, including this one.
+    pub known_work: Vec<Work>,
     /// The folder with the files of `report`.
     source: PathBuf,
     /// [`Report::standing`] when it was graded, to detect a change.
@@ -47,6 +50,7 @@ impl Counted {
             number,
             newest_number: number,
             later_failure: None,
+            known_work: Vec::new(),
             source,
             differs_from_source: false,
         }
@@ -55,14 +59,16 @@ impl Counted {
     /// Reads the gradings of a submission, oldest first, and returns the one that counts.
     pub(super) fn among(gradings: Vec<Grading>) -> Result<Option<Counted>> {
         let mut counted: Option<Counted> = None;
+        let mut known_work = Vec::new();
         for Grading { number, folder, .. } in gradings {
             let Some(report) = read_report::<Report>(&folder)? else { continue };
+            Work::add_grading(&mut known_work, number, &report);
             match &mut counted {
                 Some(earlier) if earlier.outranks(&report) => earlier.record_later(number, report),
                 _ => counted = Some(Counted::new(report, number, folder)),
             }
         }
-        Ok(counted)
+        Ok(counted.map(|counted| Counted { known_work, ..counted }))
     }
 
     /// Whether this grading still counts after a `later` one, because only this one is complete.

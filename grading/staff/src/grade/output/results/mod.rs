@@ -18,6 +18,7 @@ mod files;
 mod summary;
 #[cfg(test)]
 mod tests;
+mod work;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -31,9 +32,10 @@ use crate::grade::lateness::arrival::Arrival;
 use crate::grade::lateness::due::Due;
 pub use counted::Counted;
 use files::{Grading, grading_folder, grading_numbers, migrate_legacy_grading, names_in};
-pub use files::{copy_grading, save_inputs};
+pub use files::{copy_grading, read_report, save_inputs};
 use summary::read_summary;
 pub use summary::summaries;
+pub use work::Work;
 
 /// A student's [`Report::outcome`] before and after a change to the term file.
 pub struct GradeChange {
