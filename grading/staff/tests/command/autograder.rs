@@ -8,6 +8,7 @@
 use std::process::Command;
 
 use crate::course::{Course, SERVER};
+use crate::environment::isolated;
 use crate::text;
 
 const CRATE_ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -40,7 +41,7 @@ exec '{GRADER}' "${{words[@]}}" --read-only
 
 /// Runs the script, and returns the results that Gradescope would show.
 fn run_autograder(course: &Course) -> String {
-    let mut script = Command::new(format!("{CRATE_ROOT}/../../grading/gradescope/run_autograder"));
+    let mut script = isolated(&format!("{CRATE_ROOT}/../../grading/gradescope/run_autograder"));
     script.env("AUTOGRADER", course.path("")).env("TMPDIR", course.path(""));
     let output = script.output().unwrap();
     assert!(output.status.success(), "{}", text(&output));

@@ -10,6 +10,7 @@
 use std::fs;
 
 use crate::course::{Course, Outcome, SERVER};
+use crate::environment::has_git;
 use crate::repository::{BEST_VERSION_NOTE, History, LOCK};
 
 const LOCK_STUB: &str = include_str!("../../../../lab/handout/data/stubs/kvsrv/lock.rs");
@@ -21,6 +22,9 @@ fn five_days_late(work: &str) -> Outcome {
 
 #[test]
 fn the_newest_work_without_a_penalty_is_preferred() {
+    if !has_git() {
+        return;
+    }
     let course = Course::new();
     let student = |name: &str| History::new(&course, name);
 
@@ -46,6 +50,9 @@ fn the_newest_work_without_a_penalty_is_preferred() {
 
 #[test]
 fn other_labs_backups_and_undone_changes_cost_nothing() {
+    if !has_git() {
+        return;
+    }
     let course = Course::new();
     let student = |name: &str| History::new(&course, name);
 
@@ -75,6 +82,9 @@ fn other_labs_backups_and_undone_changes_cost_nothing() {
 
 #[test]
 fn a_tag_selects_the_commit_if_that_has_work() {
+    if !has_git() {
+        return;
+    }
     let course = Course::new();
     let student = |name: &str| History::new(&course, name);
 
@@ -96,6 +106,9 @@ fn a_tag_selects_the_commit_if_that_has_work() {
 
 #[test]
 fn another_branch_counts_only_if_the_default_one_has_no_work() {
+    if !has_git() {
+        return;
+    }
     let course = Course::new();
     let student = |name: &str| History::new(&course, name);
 
@@ -111,6 +124,9 @@ fn another_branch_counts_only_if_the_default_one_has_no_work() {
 
 #[test]
 fn a_late_merge_does_not_make_the_work_late() {
+    if !has_git() {
+        return;
+    }
     let course = Course::new();
     let student = |name: &str| History::new(&course, name);
 
@@ -139,6 +155,9 @@ fn a_late_merge_does_not_make_the_work_late() {
 
 #[test]
 fn a_correction_of_the_handout_keeps_the_date_but_an_amendment_does_not() {
+    if !has_git() {
+        return;
+    }
     let course = Course::new();
     let student = |name: &str| History::new(&course, name);
 
@@ -156,6 +175,9 @@ fn a_correction_of_the_handout_keeps_the_date_but_an_amendment_does_not() {
 
 #[test]
 fn work_that_may_be_missing_from_the_commits_is_noted() {
+    if !has_git() {
+        return;
+    }
     let course = Course::new();
     let student = |name: &str| History::new(&course, name);
 
@@ -173,6 +195,9 @@ fn work_that_may_be_missing_from_the_commits_is_noted() {
 
 #[test]
 fn git_does_not_obey_the_settings_of_a_submission() {
+    if !has_git() {
+        return;
+    }
     let course = Course::new();
     let student = |name: &str| History::new(&course, name);
 
@@ -188,6 +213,9 @@ fn git_does_not_obey_the_settings_of_a_submission() {
 
 #[test]
 fn the_better_version_counts_and_follows_the_term_file() {
+    if !has_git() {
+        return;
+    }
     let course = Course::new();
     // The text of each version is the number of points that it earns.
     History::new(&course, "ada").work(9, "10").work(10, "70").work(22, "100");
@@ -221,6 +249,9 @@ fn the_better_version_counts_and_follows_the_term_file() {
 
 #[test]
 fn without_a_term_a_folder_is_graded_as_it_is_unless_it_has_a_tag() {
+    if !has_git() {
+        return;
+    }
     let course = Course::new();
     History::new(&course, "folder").work(14, "a").write(SERVER, "b");
     History::new(&course, "tag").work(14, "a").git(14, "tag lab2").work(20, "b");
@@ -230,4 +261,46 @@ fn without_a_term_a_folder_is_graded_as_it_is_unless_it_has_a_tag() {
     course.grade("");
     let graded = ["folder", "tag", "broken"].map(|name| course.outcome(name).work);
     assert_eq!(graded, ["b", "a", "a"]);
+}
+
+#[test]
+fn a_commit_has_only_the_files_that_the_student_sent() {
+    if !has_git() {
+        return;
+    }
+    let course = Course::new();
+    let history = History::new(&course, "ada");
+    history.git(2, "rm Makefile").git(2, "commit --amend --reset-author --no-edit").work(20, "a");
+
+    // A first commit with stubs is a template, even if none of its files is ignored.
+    history.assert_graded(five_days_late("a"), "looks like an unchanged handout");
+    assert_eq!(course.report("ada")["ignored"].to_string(), "[]");
+}
+
+#[test]
+fn the_git_settings_of_the_staff_change_nothing() {
+    if !has_git() {
+        return;
+    }
+    let course = Course::new();
+    History::new(&course, "ada").work(9, "$Id$").git(9, "tag lab2").git(9, "tag x").work(10, "b");
+    course.write("urls.txt", format!("file://{}\n", course.path("in/ada").display()));
+
+    let hooks = course.path("hooks");
+    fs::create_dir(&hooks).unwrap();
+    std::os::unix::fs::symlink("/usr/bin/false", hooks.join("reference-transaction")).unwrap();
+    let settings = "[log]\nshowSignature\n[color]\nui = always\n[core]\nautocrlf\nhooksPath";
+    course.write("git/config", format!("{settings} = {}\n", hooks.display()));
+    course.write("git/attributes", "* ident\n");
+
+    let mut grade = course.command(
+        "--points @/grade.toml --term @/term.toml --roster @/urls.txt --collect @/clones \
+         --out @/out --read-only",
+    );
+    grade.env("GIT_CONFIG_GLOBAL", course.path("git/config"));
+    grade.env("XDG_CONFIG_HOME", course.path(""));
+    grade.env("GIT_CONFIG_PARAMETERS", "'column.ui=always'");
+    grade.env("GIT_DIR", course.path("other")).env("GIT_WORK_TREE", course.path("in"));
+    assert!(grade.output().unwrap().status.success());
+    assert_eq!(course.outcome("ada"), Outcome::on_time("$Id$"));
 }

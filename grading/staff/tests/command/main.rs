@@ -14,6 +14,8 @@ mod course;
 #[cfg(unix)]
 mod earlier;
 #[cfg(unix)]
+mod environment;
+#[cfg(unix)]
 mod exports;
 #[cfg(target_os = "linux")]
 mod grade;
@@ -29,6 +31,8 @@ mod machine;
 mod mistakes;
 #[cfg(unix)]
 mod office;
+#[cfg(unix)]
+mod other_work;
 #[cfg(unix)]
 mod outdated;
 #[cfg(unix)]
@@ -47,14 +51,11 @@ mod workspace;
 
 use std::process::{Command, Output};
 
-/// `lab <arguments>`, without the settings that this process may have inherited from make or `lab`.
+/// `lab <arguments>`, without the settings that this process may have inherited.
 #[cfg(unix)]
 fn command(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_staff"));
-    command.args(arguments).env_remove("MAKELEVEL");
-    for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("LAB_")) {
-        command.env_remove(name);
-    }
+    let mut command = environment::isolated(env!("CARGO_BIN_EXE_staff"));
+    command.args(arguments);
     command
 }
 

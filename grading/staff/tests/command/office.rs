@@ -7,11 +7,11 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use serde_json::Value;
 
 use crate::course::{Course, SERVER};
+use crate::environment::isolated;
 use crate::text;
 
 const HANDOUT: &str = "common = []\n[[part]]\nname = '2'\ntitle = 'a server'\n[[layer]]\n\
@@ -58,12 +58,12 @@ impl Office {
     /// Runs a line of the shell, which must succeed.
     #[track_caller]
     pub fn shell(&self, line: &str) {
-        let mut shell = Command::new("sh");
+        let mut shell = isolated("sh");
         shell.arg("-c").arg(format!("{PRELUDE}; {line}")).current_dir(self.files.path(""));
         shell
             .env("STAFF", env!("CARGO_BIN_EXE_staff"))
             .env("CARGO", self.files.path("target/cargo"));
-        let output = shell.env("GIT_CONFIG_GLOBAL", "/dev/null").output().unwrap();
+        let output = shell.output().unwrap();
         assert!(output.status.success(), "{line}\n{}", text(&output));
     }
 
@@ -97,6 +97,13 @@ impl Office {
         self.files.read(&format!("{folder}/needs-a-look.txt"))
     }
 
+    /// The paragraph on a result in `needs-a-look.txt`; empty if it has none.
+    pub fn paragraph(&self, folder: &str, name: &str) -> String {
+        let start = format!("{name} (grading ");
+        let list = self.needs_a_look(folder);
+        list.split("\n\n").find(|text| text.starts_with(&start)).unwrap_or_default().to_owned()
+    }
+
     /// The commands in `needs-a-look.txt`.
     pub fn commands(&self, folder: &str) -> Vec<String> {
         self.needs_a_look(folder)
@@ -114,7 +121,7 @@ impl Office {
     }
 }
 
-fn entries(folder: &Path) -> Vec<PathBuf> {
+pub fn entries(folder: &Path) -> Vec<PathBuf> {
     fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path()).collect()
 }
 
@@ -126,21 +133,17 @@ fn supply_points(student: &Path, grading: &Path) -> Option<f64> {
     let path = grading.join("report.json");
     let text = fs::read_to_string(&path).ok().filter(|text| text.contains("\"unbuilt\""))?;
     let mut report: Value = serde_json::from_str(&text).unwrap();
+    if report["status"] != "unbuilt" {
+        return None;
+    }
+    if grading.join("versions").exists() {
+        return supply_points_of_versions(student, grading, report);
+    }
+
     let source = fs::read_to_string(grading.join("submission").join(SERVER)).unwrap();
     let mut percent: f64 = source.trim().parse().ok()?;
     if percent < 50.0 {
         percent += f64::from(report["key"].as_str().unwrap().as_bytes()[0] % 16);
-    }
-
-    if grading.join("versions").exists() {
-        for version in report["versions"].as_array_mut().unwrap() {
-            if let Some(earned) =
-                supply_points(student, &student.join(version["folder"].as_str().unwrap()))
-            {
-                version["status"] = "graded".into();
-                version["earned"] = earned.into();
-            }
-        }
     }
 
     let earned = report["max_points"].as_f64().unwrap() * percent / 100.0;
@@ -151,4 +154,27 @@ fn supply_points(student: &Path, grading: &Path) -> Option<f64> {
     report["points_before_late"] = earned.into();
     fs::write(path, report.to_string()).unwrap();
     Some(earned)
+}
+
+/// Completes each version of a repository. Like the grader, we then copy one that has a grade to
+/// the top of the `grading`. Writing the tables replaces it with the best.
+fn supply_points_of_versions(student: &Path, grading: &Path, mut top: Value) -> Option<f64> {
+    let mut graded_folder = None;
+    for version in top["versions"].as_array_mut().unwrap() {
+        let folder = student.join(version["folder"].as_str().unwrap());
+        if let Some(earned) = supply_points(student, &folder) {
+            version["status"] = "graded".into();
+            version["earned"] = earned.into();
+            graded_folder = Some(folder);
+        }
+    }
+
+    let folder = graded_folder?;
+    let source = Path::new("submission").join(SERVER);
+    fs::copy(folder.join(&source), grading.join(&source)).unwrap();
+    let text = fs::read_to_string(folder.join("report.json")).unwrap();
+    let mut report: Value = serde_json::from_str(&text).unwrap();
+    report["versions"] = top["versions"].take();
+    fs::write(grading.join("report.json"), report.to_string()).unwrap();
+    report["points_before_late"].as_f64()
 }

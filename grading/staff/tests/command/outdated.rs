@@ -1,15 +1,18 @@
-//! What `sequences` cannot show: that results are not listed without need, and a few rare steps.
+//! An example of each change of an input, which the few everyday seeds of `sequences` may miss.
+//! Further tests show that results are not listed without need, and take a few rare steps.
 
 use crate::course::SERVER;
+use crate::environment::has_git;
 use crate::office::Office;
+use crate::repository::History;
 
-const RESULTS: &str = "results/A";
+pub const RESULTS: &str = "results/A";
 const TERM: &str = "late_cost = 0.1\n\
                     [assignment.B]\nresults = 'results/B'\ndeadline = 2040-02-15T23:59:00Z\n\
                     [assignment.A]\nresults = 'results/A'\ndeadline = 2040-01-15T23:59:00Z\n";
 
 /// Ada and Bob have sent perfect work. `more` has further lines for assignment A.
-fn office(more: &str) -> Office {
+pub fn office(more: &str) -> Office {
     let office = Office::new();
     office.files.write("term.toml", format!("{TERM}{more}"));
     office.files.write("key", "0123456789abcdef");
@@ -19,7 +22,7 @@ fn office(more: &str) -> Office {
     office
 }
 
-fn grade(office: &Office, title: &str, uploads: &str) {
+pub fn grade(office: &Office, title: &str, uploads: &str) {
     office.write_grade_file("grade.toml", title, 100);
     office.grade(&format!(
         "cargo lab grade --points grade.toml --secret @key --term term.toml \
@@ -31,6 +34,135 @@ fn grade(office: &Office, title: &str, uploads: &str) {
 fn assert_is_current(office: &Office) {
     office.table(RESULTS);
     assert!(office.commands(RESULTS).is_empty(), "{}", office.needs_a_look(RESULTS));
+}
+
+/// Checks that `--table` lists the `finding`.
+#[track_caller]
+fn assert_is_listed(office: &Office, finding: &str) {
+    office.table(RESULTS);
+    let list = office.needs_a_look(RESULTS);
+    assert!(list.contains(finding), "{list}");
+}
+
+/// Also checks that the first command settles it.
+#[track_caller]
+fn assert_is_listed_until_settled(office: &Office, finding: &str) {
+    assert_is_listed(office, finding);
+    office.grade(&office.commands(RESULTS)[0]);
+    assert!(office.commands(RESULTS).is_empty(), "{}", office.needs_a_look(RESULTS));
+}
+
+#[test]
+fn another_key_or_grade_file_is_listed() {
+    let office = office("");
+    office.files.write("inbox/kim.zip", "unreadable");
+    grade(&office, "A", "inbox/*");
+    office.files.write("key", "fedcba9876543210");
+    assert_is_listed_until_settled(&office, "the key has changed since these were graded: ada,");
+
+    office.shell("echo \"rule = 'all'\" >>grade.toml");
+    assert_is_listed(&office, "track has changed since these were graded: ada, bob");
+
+    // An unreadable upload has no saved grade file, so only its maximum shows the change.
+    office.write_grade_file("grade.toml", "A", 200);
+    office.shell("rm -r results/A/ada results/A/bob inbox/ada inbox/bob");
+    assert_is_listed_until_settled(&office, "track has changed since these were graded: kim.");
+}
+
+#[test]
+fn new_untested_failed_and_deleted_uploads_are_listed() {
+    const NEW: &str = "are new, or may have changed since they were graded: kim.";
+    let office = office("");
+    grade(&office, "A", "inbox/*");
+    office.files.write(&format!("inbox/kim/{SERVER}"), "90");
+    assert_is_listed_until_settled(&office, NEW);
+
+    office.files.write(&format!("inbox/kim/{SERVER}"), "broken");
+    grade(&office, "A", "inbox/kim --read-only");
+    assert_is_listed(&office, NEW);
+    grade(&office, "A", "inbox/kim");
+    assert_is_listed_until_settled(&office, "because the newest work got none: kim.");
+
+    office.shell("rm -r inbox/kim");
+    assert_is_listed_until_settled(&office, "although their uploads are gone: kim.");
+}
+
+#[test]
+fn missing_or_unfinished_results_of_an_earlier_assignment_are_listed() {
+    let office = office("[assignment.Planned]\nresults = 'results/C'\ndeadline = 2040-03-15");
+    office.files.write("roster.csv", "login\nada\nbob\n");
+    grade(&office, "B", "inbox/ada --roster roster.csv");
+    let list = office.needs_a_look("results/B");
+    assert!(list.contains("A has no results in results/A") && !list.contains("Planned"), "{list}");
+
+    // An oral exam has only points by hand.
+    office.files.write("results/A/by-hand.csv", "name,add,set,reason\nada,,80,exam\n");
+    office.table("results/B");
+    assert!(!office.needs_a_look("results/B").contains("no results"));
+
+    office.shell("rm results/A/by-hand.csv");
+    grade(&office, "A", "inbox/bob --read-only");
+    office.table("results/B");
+    let list = office.needs_a_look("results/B");
+    assert!(list.contains("In A, grading did not finish for: bob."), "{list}");
+    assert!(!list.contains("no results"), "{list}");
+}
+
+#[test]
+fn another_time_in_the_roster_is_listed() {
+    let office = office("");
+    let set_time = |time: &str| {
+        office.files.write("roster.csv", format!("login,A - Submission Time\nada,{time}\n"));
+    };
+    set_time("2040-01-14T12:00:00Z");
+    grade(&office, "A", "inbox/ada --roster roster.csv");
+    assert!(!office.needs_a_look(RESULTS).contains("no results"), "B is not due yet");
+
+    set_time("2040-01-17T12:00:00Z");
+    assert_is_listed_until_settled(&office, "another time than the one that counts for: ada.");
+    set_time("");
+    assert_is_listed(&office, "a time that the roster no longer has: ada.");
+
+    // The staff's time outranks the roster's.
+    office.shell("echo 'arrived.ada = 2040-01-14T12:00:00Z' >>term.toml");
+    assert_is_current(&office);
+}
+
+#[test]
+fn a_term_file_that_selects_other_commits_is_listed() {
+    const FINDING: &str = "may now select other commits of: kim.";
+    if !has_git() {
+        return;
+    }
+    let office = office("arrived.kim = 2040-01-14T12:00:00Z");
+    History::new(&office.files, "kim").work(10, "90").work(14, "60");
+    grade(&office, "A", "in/*");
+
+    // Without `arrived`, the dates of commits begin to count.
+    office.files.write("term.toml", TERM);
+    assert_is_listed_until_settled(&office, FINDING);
+
+    // The first commit competes only while the deadline lies between the two.
+    office.files.replace_in_term("01-15", "01-11");
+    assert_is_listed_until_settled(&office, FINDING);
+    office.files.write("term.toml", TERM);
+    assert_is_listed(&office, FINDING);
+
+    office.shell("cargo lab grade --table --no-term --out results/A");
+    assert!(office.needs_a_look(RESULTS).contains("but none is in use: kim."));
+}
+
+#[test]
+fn other_teams_are_listed_with_and_without_the_uploads() {
+    let office = office("teams.red = ['ada', 'kim']");
+    grade(&office, "A", "inbox/*");
+    office.files.replace_in_term("'kim'", "'zoe'");
+    assert_is_listed(&office, "other authors: ada, kim, zoe.");
+
+    // One team is dissolved, and another is formed.
+    office.files.replace_in_term("red = ['ada'", "blue = ['bob'");
+    office.shell("rm -r inbox");
+    assert_is_listed(&office, "other authors: ada, bob, kim, zoe.");
 }
 
 #[test]

@@ -4,9 +4,8 @@
 //! results in `out`. Its deadline is the end of 15 January 2040. Students have 3 late days, and
 //! each further day costs 10 %.
 
-use std::process::Command;
-
 use crate::course::{Course, Outcome, SERVER};
+use crate::environment::{has_git, isolated};
 use crate::text;
 
 /// Packs a project with one file, as `in/NAME`.
@@ -208,8 +207,8 @@ fn without_a_roster_names_are_guessed_and_the_guesses_are_noted() {
 fn commit_on_server(course: &Course, source: &str) {
     course.write(&format!("server/ada/{SERVER}"), source);
     for words in ["init", "add --all", "-c user.name=a -c user.email=a@x commit --message=x"] {
-        let mut git = Command::new("git");
-        git.current_dir(course.path("server/ada")).env("GIT_CONFIG_GLOBAL", "/dev/null");
+        let mut git = isolated("git");
+        git.current_dir(course.path("server/ada"));
         git.env("GIT_COMMITTER_DATE", "2040-01-10T00:00:00Z");
         git.env("GIT_AUTHOR_DATE", "2040-01-10T00:00:00Z");
         let output = git.args(words.split(' ')).output().unwrap();
@@ -219,6 +218,9 @@ fn commit_on_server(course: &Course, source: &str) {
 
 #[test]
 fn repositories_are_collected_from_a_list_of_urls() {
+    if !has_git() {
+        return;
+    }
     let course = Course::new();
     let server = course.path("server").display().to_string();
     // Eve's repository does not exist.

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::course::{Course, SERVER};
+use crate::environment::has_git;
 use crate::repository::{BEST_VERSION_NOTE, History, LOCK};
 
 // The rules in the term file of a `Course`.
@@ -40,6 +41,9 @@ impl Random {
 #[test]
 #[ignore = "endurance"]
 fn a_repository_and_an_archive_with_the_same_work_get_the_same_grade() {
+    if !has_git() {
+        return;
+    }
     let course = Course::new();
     let mut arrivals = Vec::new();
     let mut has_newer_work = Vec::new();
@@ -125,6 +129,9 @@ fn text_of_day(day: u64) -> String {
 #[ignore = "endurance"]
 fn a_repository_never_gets_fewer_points_than_an_archive() {
     const ROUNDING: f64 = 1e-3;
+    if !has_git() {
+        return;
+    }
     let count = std::env::var("GRADE_HISTORIES").map_or(12, |count| count.parse().unwrap());
     let course = Course::new();
     let bounds: Vec<Bounds> = (0..count).map(|seed| play_team(&course, seed)).collect();

@@ -1,8 +1,7 @@
 //! Builds the git history of a student, one commit at a time. Days are those of January 2040.
 
-use std::process::Command;
-
 use crate::course::{Course, Outcome, SERVER};
+use crate::environment::isolated;
 use crate::text;
 
 const STUB: &str = include_str!("../../../../lab/handout/data/stubs/kvsrv/server.rs");
@@ -25,7 +24,7 @@ impl History<'_> {
         let history = History { course, name: name.to_owned(), folder: format!("in/{name}") };
         history.write(SERVER, &format!("{STUB}// handout\n"));
         history.write("Makefile", "of an earlier release");
-        history.git(1, "init --quiet --initial-branch=main");
+        history.git(1, "init --quiet --template= --initial-branch=main");
         history.git(1, "add --all");
         history.git(1, "-c user.email=labs@localhost commit --message=handout");
         history
@@ -34,10 +33,11 @@ impl History<'_> {
     /// Runs git at noon of a day.
     pub fn git(&self, day: u64, words: &str) -> &Self {
         let date = format!("2040-01-{day:02}T12:00:00Z");
-        let mut git = Command::new("git");
+        let mut git = isolated("git");
         git.current_dir(self.course.path(&self.folder));
-        git.env("GIT_CONFIG_GLOBAL", "/dev/null").env("GIT_EDITOR", "true");
+        git.env("GIT_EDITOR", "true");
         git.env("GIT_AUTHOR_DATE", &date).env("GIT_COMMITTER_DATE", &date);
+        git.args(["-c", "maintenance.auto=0"]);
         git.args(["-c", "user.name=a", "-c", "user.email=a@localhost"]).args(words.split(' '));
         let output = git.output().unwrap();
         assert!(output.status.success(), "{words}: {}", text(&output));

@@ -3,15 +3,18 @@
 //! Each seed makes a class with two labs, and a sequence in which the manual's steps alternate with
 //! changes to the inputs. At its end, the tables of one lab must equal those of grading afresh,
 //! except for the students who are listed with a command. After these commands, they must be equal
-//! for everybody. `GRADE_SEQUENCE=17` runs only that seed.
+//! for everybody. After every step, [`passed_over`] also checks who is listed for other work.
+//! `GRADE_SEQUENCE=17` runs only that seed.
 
+mod passed_over;
 mod term;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use crate::environment::has_git;
 use crate::office::{Office, PROMPT};
-use term::{LABS, Platform, STUDENTS, TEAMS, Term};
+use term::{LABS, PLATFORMS, Platform, STUDENTS, TEAMS, Term};
 
 const STEPS: usize = 10;
 
@@ -25,7 +28,8 @@ const UNFINISHED: &str = "Grading did not finish for these";
 fn the_way_to_a_grade_does_not_change_it() {
     match std::env::var("GRADE_SEQUENCE") {
         Ok(seed) => check_sequence(seed.parse().unwrap()),
-        Err(_) => check_sequences(0..3),
+        // A seed for each platform, except the first, which the next test has.
+        Err(_) => check_sequences(1..PLATFORMS.len() as u64),
     }
 }
 
@@ -33,6 +37,7 @@ fn the_way_to_a_grade_does_not_change_it() {
 /// all three results for the remains of a deleted inbox, and kept the third grade in silence.
 #[test]
 fn a_new_team_does_not_hide_a_withdrawn_upload() {
+    assert_eq!(Platform::of(140), PLATFORMS[0]);
     check_sequence(140);
 }
 
@@ -57,6 +62,9 @@ fn check_sequences(seeds: Range<u64>) {
 }
 
 fn check_sequence(seed: u64) {
+    if Platform::of(seed) == Platform::Git && !has_git() {
+        return;
+    }
     let office = Office::new();
     let mut sequence =
         Sequence { office: &office, term: Term::new(&office, seed), graded: BTreeSet::new() };
@@ -78,6 +86,7 @@ fn check_sequence(seed: u64) {
     sequence.run(format!("cargo lab grade --table --out results/{}", LABS[lab]));
     sequence.follow_advice(lab);
     sequence.check_term_table(lab);
+    sequence.undo_a_correction(lab);
 }
 
 struct Sequence<'a> {
@@ -90,7 +99,12 @@ struct Sequence<'a> {
 impl Sequence<'_> {
     fn run(&mut self, line: String) {
         self.office.grade(&line);
+        let folder = line.rsplit("--out ").next().unwrap().split(' ').next().unwrap().to_owned();
         self.term.log.push(line);
+
+        if let Err(problem) = passed_over::check(self.office, &folder) {
+            panic!("{problem}\n{}", self.story(&folder));
+        }
     }
 
     /// Takes one of the manual's steps. The first for each lab grades the whole class.
@@ -121,6 +135,15 @@ impl Sequence<'_> {
             }
         };
         self.run(line);
+    }
+
+    /// Grades work that a student has mailed, and then repeats the usual command. This comes last,
+    /// because grading the inbox afresh knows nothing of such work.
+    fn undo_a_correction(&mut self, lab: usize) {
+        let usual = self.term.command(lab, "results") + " --new";
+        self.term.mail_correction(lab);
+        self.run(usual.replace("inbox/", "mailed/"));
+        self.run(usual);
     }
 
     /// Grades the final inputs into the folder `fresh`.

@@ -2,11 +2,15 @@
 
 use super::{LAB_2, MISSING, NOT_GRADED, listed, paragraph, tar_of, write_files};
 use crate::course::LAB_2_FILES;
+use crate::environment::has_git;
 use crate::repository::{History, LOCK};
 
 /// The students share one command, because most of its time goes into making the handout.
 #[test]
 fn unusual_files_are_named() {
+    if !has_git() {
+        return;
+    }
     let course = LAB_2.course();
     for name in ["rar", "link", "many", "names"] {
         write_files(&course, &format!("in/{name}"), &LAB_2.work());

@@ -4,6 +4,7 @@ use handout::{Asked, Plan, Track};
 
 use super::{Files, LAB_2, Lab, SHIPPED_LABS, add_to_export, tar_of, write_files, zip_of};
 use crate::course::Course;
+use crate::environment::has_git;
 use crate::repository::History;
 
 /// The number of cases in [`submit`].
@@ -37,6 +38,9 @@ const PARTIAL_LABS: [Lab; 3] = [
 
 #[test]
 fn no_way_of_submitting_properly_is_listed() {
+    if !has_git() {
+        return;
+    }
     let mut handout = Files::new();
     handout.insert("kvapi/src/lib.rs".into(), "// of an earlier release".into());
     handout.insert("shardkv/src/clerk.rs".into(), "// another lab".into());
@@ -48,6 +52,9 @@ fn no_way_of_submitting_properly_is_listed() {
 #[test]
 #[ignore = "endurance"]
 fn a_proper_class_of_200_is_not_listed_in_any_assignment() {
+    if !has_git() {
+        return;
+    }
     let course_track = handout_of_all_labs(Track::Course);
     let rules_track = handout_of_all_labs(Track::Rules);
     for lab in SHIPPED_LABS.iter().chain(&PARTIAL_LABS) {
@@ -90,6 +97,12 @@ fn assert_class_is_not_listed(lab: &Lab, handout: &Files, students: u64) {
     let printed = course.grade("");
     assert_eq!(printed.matches(": not tested yet").count() as u64, students, "{printed}");
     assert!(course.path("out/s2").exists(), "the export was taken for a student");
+
+    // Some entries appear only below full points.
+    for name in printed.lines().filter_map(|line| line.strip_suffix(": not tested yet")) {
+        course.pretend_graded(name, 0.5);
+    }
+    course.update_tables();
 
     // The list says only which of two different attempts counts.
     let list = course.needs_a_look();

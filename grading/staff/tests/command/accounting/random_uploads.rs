@@ -12,17 +12,24 @@ use super::{
     write_files, zip_of,
 };
 use crate::course::Course;
+use crate::environment::has_git;
 use crate::random_histories::Random;
 use crate::repository::History;
 
 #[test]
 fn every_file_of_30_uploads_is_accounted_for() {
+    if !has_git() {
+        return;
+    }
     assert_no_differences(&grade_class(&LAB_2, 0..30));
 }
 
 #[test]
 #[ignore = "endurance"]
 fn every_file_of_1000_uploads_is_accounted_for() {
+    if !has_git() {
+        return;
+    }
     let mut differences = Vec::new();
     for (first_seed, lab) in (0..1000).step_by(125).zip(SHIPPED_LABS.iter().cycle()) {
         differences.extend(grade_class(lab, first_seed..first_seed + 125));

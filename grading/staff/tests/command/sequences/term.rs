@@ -34,6 +34,17 @@ pub enum Platform {
     Git,
 }
 
+pub const PLATFORMS: [Platform; 5] = {
+    use Platform::*;
+    [Moodle, Canvas, Spreadsheet, Gradescope, Git]
+};
+
+impl Platform {
+    pub fn of(seed: u64) -> Platform {
+        PLATFORMS[seed as usize % PLATFORMS.len()]
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 enum Change {
     GradeFile,
@@ -115,8 +126,7 @@ pub struct Term<'a> {
 
 impl Term<'_> {
     pub fn new(office: &Office, seed: u64) -> Term<'_> {
-        use Platform::*;
-        let platform = [Moodle, Canvas, Spreadsheet, Gradescope, Git][seed as usize % 5];
+        let platform = Platform::of(seed);
         let mut term = Term {
             office,
             random: Random { state: seed },
@@ -169,6 +179,24 @@ impl Term<'_> {
         self.random.choose(&Vec::from_iter(self.labs[lab].uploads.values())).name.clone()
     }
 
+    /// Puts other work into the folder `mailed`, under the name of one of the uploads.
+    pub fn mail_correction(&mut self, lab: usize) {
+        let folder = format!("mailed/{}", LABS[lab]);
+        let mut path = format!("{folder}/{}", self.some_upload(lab));
+        if self.platform != Platform::Canvas {
+            path += &format!("/{SERVER}");
+        }
+        if self.platform == Platform::Gradescope {
+            self.office
+                .files
+                .write(&format!("{folder}/submission_metadata.yml"), self.metadata(lab));
+        }
+
+        let work = self.random.choose(&["55", "95", "still broken"]);
+        self.log.push(format!("#   {path}: {work}"));
+        self.office.files.write(&path, work);
+    }
+
     /// Changes one input of a lab, or of the whole term.
     pub fn change(&mut self, lab: usize) {
         let change = self.random.choose(&WEIGHTED_CHANGES);
@@ -212,7 +240,6 @@ impl Term<'_> {
                 let percent = self.random.choose(&["20", "40", "70", "100"]);
                 self.upload(lab, student, percent, day);
             }
-            Change::BrokenUpload if self.is_repository(student) => {}
             Change::BrokenUpload => self.upload(lab, student, "broken", day),
             Change::Withdrawal => self.withdraw(lab, student),
             Change::Adjustment => {

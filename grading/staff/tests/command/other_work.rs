@@ -1,0 +1,148 @@
+//! A grade that may be too low because the wrong work counts is listed, and stays as it is.
+//!
+//! Assignment A is due on 15 January 2040, and each late day costs 10 %.
+
+use crate::course::Course;
+use crate::environment::has_git;
+use crate::office::Office;
+use crate::outdated::{RESULTS, grade, office};
+use crate::repository::History;
+
+/// Begins each line on other work.
+pub const ENTRY: &str = "The grade is ";
+
+/// The name under which the uploads of [`send`] are graded.
+const KIM: &str = "kim_1";
+
+/// Grades work from Canvas, which gives no times.
+fn send(office: &Office, folder: &str, work: &str) {
+    office.files.write(&format!("{folder}/kim_1_5_server.rs"), work);
+    grade(office, "A", &format!("{folder}/* --new"));
+}
+
+fn adjust(office: &Office, line: &str) {
+    office.files.write("results/A/by-hand.csv", format!("name,add,set,reason\n{line}\n"));
+    office.table(RESULTS);
+}
+
+/// Checks how the lines on a student's other work begin.
+#[track_caller]
+fn assert_entries(office: &Office, name: &str, expected: &[&str]) {
+    let paragraph = office.paragraph(RESULTS, name);
+    let entries = paragraph.split(ENTRY).skip(1).filter_map(|entry| entry.split(':').next());
+    assert_eq!(Vec::from_iter(entries), expected, "{paragraph}");
+}
+
+/// Adds the line that a student's entry suggests, which must remove it and keep her points.
+#[track_caller]
+fn settle(office: &Office, name: &str) {
+    let points = office.rows("results/A/term.csv");
+    adjust(office, office.paragraph(RESULTS, name).lines().last().unwrap());
+    assert_eq!(office.paragraph(RESULTS, name), "");
+    assert_eq!(office.rows("results/A/term.csv"), points);
+}
+
+#[test]
+fn an_undone_correction_is_listed_until_the_staff_has_seen_it() {
+    let office = office("");
+    send(&office, "canvas", "60");
+    send(&office, "mailed", "90");
+    adjust(&office, "kim_1,-50,,copied");
+    assert_entries(&office, KIM, &[]);
+
+    send(&office, "canvas", "60");
+    assert_entries(&office, KIM, &["10.00, but other work has scored 90.00"]);
+    adjust(&office, "kim_1,,90,mailed");
+    assert_entries(&office, KIM, &[]);
+    adjust(&office, "");
+    settle(&office, KIM);
+
+    // That has settled nothing about further work.
+    send(&office, "canvas", "50");
+    assert_entries(&office, KIM, &["50.00, but other work has scored 60.00"]);
+}
+
+#[test]
+fn an_upload_without_a_grade_is_listed_only_if_it_is_newer() {
+    let office = office("");
+    send(&office, "canvas", "a broken draft");
+    send(&office, "canvas", "60");
+    send(&office, "mailed", "");
+    send(&office, "mailed", "broken");
+    let unreadable = "60.00, but newer work got none (unreadable)";
+    assert_entries(&office, KIM, &[unreadable]);
+
+    // The failed grading had an entry of its own only as long as it was the newest.
+    send(&office, "canvas", "60");
+    assert_entries(&office, KIM, &[unreadable, "60.00, but newer work got none (does not build)"]);
+    settle(&office, KIM);
+}
+
+#[test]
+fn other_work_is_compared_under_the_present_title_deadline_and_maximum() {
+    let office = office("");
+    office.files.write("late/kim_LATE_1_6_server.rs", "100");
+    office.write_grade_file("old.toml", "A", 400);
+    office.grade(
+        "cargo lab grade --points old.toml --secret @key --out results/A --submission late/*",
+    );
+    office.files.write("canvas/kim_1_5_server.rs", "95");
+    office.write_grade_file("old.toml", "another assignment", 100);
+    office.grade(
+        "cargo lab grade --points old.toml --secret @key --out results/A --submission canvas/*",
+    );
+    send(&office, "canvas", "90");
+    assert_entries(&office, KIM, &[]);
+
+    office.shell("echo extensions.kim_1 = 1 >>term.toml");
+    office.table(RESULTS);
+    assert_entries(&office, KIM, &["90.00, but other work has scored 100.00"]);
+}
+
+#[test]
+fn a_failed_commit_is_listed_if_it_is_newer_and_could_have_won() {
+    if !has_git() {
+        return;
+    }
+    let office = office("teams.red = ['ada', 'bob']");
+    // On day 19, even full points would be worth only 60.
+    let history = History::new(&office.files, "red");
+    history.work(14, "draft").work(16, "70").work(17, "broken").work(18, "unsafe").work(19, "x");
+    grade(&office, "A", "in/*");
+
+    let failures = [
+        "63.00, but newer work got none (does not build)",
+        "63.00, but newer work got none (rejected)",
+    ];
+    assert_entries(&office, "red", &failures);
+    assert!(office.paragraph(RESULTS, "red").contains("red/runs/1/versions/3).\n    error: x"));
+    settle(&office, "red");
+}
+
+#[test]
+fn losing_points_with_an_own_version_of_a_solved_lab_is_listed() {
+    let course = Course::new();
+    course.write("grade.toml", include_str!("../../../kvraft.toml"));
+    let solved = include_str!("../../../../solutions/raft/src/raft.rs").replace("    ", "\t");
+    let students = [
+        ("full", "raft/src/raft.rs", "// mine", 100.0),
+        ("moved", "raft/src/raft/mod.rs", "// mine", 70.0),
+        ("optional", "kvraft/src/lib.rs", "// mine", 70.0),
+        ("own", "raft/src/raft.rs", "// mine", 70.0),
+        ("tabs", "raft/src/raft.rs", &solved, 70.0),
+    ];
+    for (name, file, text, _) in students {
+        course.write(&format!("in/{name}/{file}"), text);
+    }
+    course.grade("");
+    for (name, _, _, points) in students {
+        course.pretend_graded(name, points);
+    }
+    let printed = course.update_tables();
+    assert!(printed.contains("in the handout (raft/src/raft.rs): moved, own."), "{printed}");
+
+    let line = printed.split('`').nth(1).unwrap().replace("NAME", "own");
+    course.write("out/by-hand.csv", format!("name,add,set,reason\n{line}\n"));
+    course.update_tables();
+    assert!(course.needs_a_look().contains("(raft/src/raft.rs): moved."));
+}
