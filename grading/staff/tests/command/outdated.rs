@@ -55,18 +55,12 @@ fn assert_is_listed_until_settled(office: &Office, finding: &str) {
 #[test]
 fn another_key_or_grade_file_is_listed() {
     let office = office("");
-    office.files.write("inbox/kim.zip", "unreadable");
     grade(&office, "A", "inbox/*");
     office.files.write("key", "fedcba9876543210");
     assert_is_listed_until_settled(&office, "the key has changed since these were graded: ada,");
 
     office.shell("echo \"rule = 'all'\" >>grade.toml");
-    assert_is_listed(&office, "track has changed since these were graded: ada, bob");
-
-    // An unreadable upload has no saved grade file, so only its maximum shows the change.
-    office.write_grade_file("grade.toml", "A", 200);
-    office.shell("rm -r results/A/ada results/A/bob inbox/ada inbox/bob");
-    assert_is_listed_until_settled(&office, "track has changed since these were graded: kim.");
+    assert_is_listed(&office, "track has changed since these were graded: ada, bob.");
 }
 
 #[test]
@@ -126,6 +120,11 @@ fn another_time_in_the_roster_is_listed() {
     // The staff's time outranks the roster's.
     office.shell("echo 'arrived.ada = 2040-01-14T12:00:00Z' >>term.toml");
     assert_is_current(&office);
+
+    // A roster that the next assignment has replaced need not have the time.
+    office.files.write("term.toml", TERM);
+    grade(&office, "B", "inbox/bob --roster roster.csv");
+    assert_is_current(&office);
 }
 
 #[test]
@@ -142,14 +141,15 @@ fn a_term_file_that_selects_other_commits_is_listed() {
     office.files.write("term.toml", TERM);
     assert_is_listed_until_settled(&office, FINDING);
 
-    // The first commit competes only while the deadline lies between the two.
-    office.files.replace_in_term("01-15", "01-11");
+    office.shell("cargo lab grade --table --no-term --out results/A");
+    assert!(office.needs_a_look(RESULTS).contains("but none is in use: kim."));
+    office.shell("cargo lab grade --table --term term.toml --out results/A");
+
+    // The first commit competes only while a late day ends between the two.
+    office.files.replace_in_term("01-15", "01-09");
     assert_is_listed_until_settled(&office, FINDING);
     office.files.write("term.toml", TERM);
     assert_is_listed(&office, FINDING);
-
-    office.shell("cargo lab grade --table --no-term --out results/A");
-    assert!(office.needs_a_look(RESULTS).contains("but none is in use: kim."));
 }
 
 #[test]
@@ -159,10 +159,33 @@ fn other_teams_are_listed_with_and_without_the_uploads() {
     office.files.replace_in_term("'kim'", "'zoe'");
     assert_is_listed(&office, "other authors: ada, kim, zoe.");
 
+    office.shell("mv inbox away");
+    assert_is_listed(&office, "other authors: ada, kim, zoe.");
+
     // One team is dissolved, and another is formed.
     office.files.replace_in_term("red = ['ada'", "blue = ['bob'");
-    office.shell("rm -r inbox");
     assert_is_listed(&office, "other authors: ada, bob, kim, zoe.");
+
+    // Without a term file, Ada's upload is her own, but it is not new.
+    office.shell("mv away inbox; cargo lab grade --table --no-term --out results/A");
+    let list = office.needs_a_look(RESULTS);
+    assert!(list.contains("other authors: ada, kim.") && !list.contains("are new"), "{list}");
+}
+
+#[test]
+fn the_groups_and_times_of_gradescope_need_no_term_file_or_roster() {
+    let office = office("");
+    office.files.write(&format!("export/submission_1/{SERVER}"), "100");
+    office.files.write(
+        "export/submission_metadata.yml",
+        "submission_1:\n  :submitters:\n  - :name: kim\n  - :name: zoe\n  \
+         :created_at: 2040-01-17T12:00:00Z\n",
+    );
+    grade(&office, "A", "export/*");
+    assert_is_current(&office);
+
+    office.shell("rm -r export");
+    assert_is_current(&office);
 }
 
 #[test]
@@ -224,6 +247,10 @@ fn a_repository_that_cannot_be_cloned_needs_no_new_key() {
     );
     office.files.write("key", "fedcba9876543210");
     assert_is_current(&office);
+
+    // The maximum matters for points that are set by hand.
+    office.write_grade_file("grade.toml", "A", 200);
+    assert_is_listed(&office, "track has changed since these were graded: kim.");
 }
 
 #[test]

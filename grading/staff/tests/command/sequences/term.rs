@@ -179,8 +179,12 @@ impl Term<'_> {
         self.random.choose(&Vec::from_iter(self.labs[lab].uploads.values())).name.clone()
     }
 
-    /// Puts other work into the folder `mailed`, under the name of one of the uploads.
+    /// Puts other work into the folder `mailed`, under the name of one of the uploads. The lab's
+    /// adjustments are removed, because they could make up for losing that work.
     pub fn mail_correction(&mut self, lab: usize) {
+        self.labs[lab].adjustments.clear();
+        self.write_files();
+
         let folder = format!("mailed/{}", LABS[lab]);
         let mut path = format!("{folder}/{}", self.some_upload(lab));
         if self.platform != Platform::Canvas {
@@ -192,7 +196,7 @@ impl Term<'_> {
                 .write(&format!("{folder}/submission_metadata.yml"), self.metadata(lab));
         }
 
-        let work = self.random.choose(&["55", "95", "still broken"]);
+        let work = self.random.choose(&["95", "still broken"]);
         self.log.push(format!("#   {path}: {work}"));
         self.office.files.write(&path, work);
     }
