@@ -81,6 +81,11 @@ impl Course {
         self.folder.path().join(name)
     }
 
+    /// The URL from which git clones a folder.
+    pub fn url(&self, name: &str) -> String {
+        format!("file://{}", self.path(name).display()).replace(' ', "%20")
+    }
+
     pub fn write(&self, name: &str, content: impl AsRef<[u8]>) {
         let path = self.path(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();

@@ -284,7 +284,7 @@ fn the_git_settings_of_the_staff_change_nothing() {
     }
     let course = Course::new();
     History::new(&course, "ada").work(9, "$Id$").git(9, "tag lab2").git(9, "tag x").work(10, "b");
-    course.write("urls.txt", format!("file://{}\n", course.path("in/ada").display()));
+    course.write("urls.txt", course.url("in/ada"));
 
     let hooks = course.path("hooks");
     fs::create_dir(&hooks).unwrap();

@@ -222,9 +222,9 @@ fn repositories_are_collected_from_a_list_of_urls() {
         return;
     }
     let course = Course::new();
-    let server = course.path("server").display().to_string();
+    let server = course.url("server");
     // Eve's repository does not exist.
-    course.write("urls.txt", format!("file://{server}/ada\nfile://{server}/eve.git\n"));
+    course.write("urls.txt", format!("{server}/ada\n{server}/eve.git\n"));
     let collect = || {
         course.run(
             "--points @/grade.toml --term @/term.toml --roster @/urls.txt --collect @/clones \
