@@ -126,8 +126,8 @@ impl Lists<'_> {
             return None;
         }
         Some(format!(
-            "{} has no results in {}, so the term's totals lack its points and late days. Grade it, \
-             copy its results there, or correct its section of the term file. Then run --table.",
+            "{} has no results in {}, so the term's totals lack its points and late days. Grade \
+             it, copy its results there, or correct it in the term file. Then run --table.",
             other.title,
             term.results_of(&other.title).display()
         ))
