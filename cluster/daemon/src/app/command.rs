@@ -12,6 +12,7 @@ use clap::{Args, Parser, Subcommand};
 use labrt::Instant;
 use rsm::exactly_once::{CallError, Service};
 use rsm::queries::Queries;
+use rustix::fs::Mode;
 
 use super::hosted::Hosted;
 use super::{App, Kind};
@@ -117,6 +118,11 @@ pub(crate) fn main<S: Kind>(
     arguments: impl IntoIterator<Item = OsString>,
 ) -> ExitCode {
     let Arguments { command } = Arguments::parse_from(arguments);
+    // These commands write to a data directory, whose files must be as private as a server's.
+    if matches!(command, Command::Restore { .. } | Command::Members(_)) {
+        rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    }
+
     let log = match &command {
         Command::Serve { log, options } => {
             Some(logs::Form::chosen(*log, options.settings.config.as_deref()))
