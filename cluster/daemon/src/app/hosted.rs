@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use labrt::Persister;
-use raft::Directory;
+use raft::{Directory, Raft};
 use rsm::exactly_once::{self, Service};
 use rsm::{Rsm, StateMachine};
 
@@ -172,12 +172,11 @@ impl<M: StateMachine> Running for Server<M> {
         ranks
     }
 
-    /// A server has caught up once it has applied all that the leader had committed when asked.
+    /// Raft has caught up once it has delivered all that the leader had committed when asked.
     fn check_ready(&self, on_result: Readiness) {
         let raft = self.rsm.raft().clone();
         let Some(commit) = self.leader_commit() else { return on_result(Err("no leader answers")) };
-        let has_caught_up =
-            move || raft.inspect(|node| node.leader().is_some() && node.applied().get() >= commit);
+        let has_caught_up = move || has_delivered(&raft, commit);
         self.group.await_ready(self.rsm.raft(), has_caught_up, on_result);
     }
 
@@ -196,4 +195,15 @@ impl<M: StateMachine> Running for Server<M> {
         page.number(&name, "counter", help, self.rsm.skipped_snapshots() as f64);
         page.0
     }
+}
+
+/// Whether Raft has a leader, and has handed all committed entries to the machine, at least up to
+/// `leader_commit`. That index alone would not do: after a restart of all servers, even the leader
+/// does not know what is committed until an entry of its own term is (§5.4.2).
+fn has_delivered(raft: &Raft, leader_commit: u64) -> bool {
+    raft.inspect(|node| {
+        let commit = node.commit();
+        let knows_commit = commit == node.last().index || node.term_at(commit) == Some(node.term());
+        node.leader().is_some() && knows_commit && node.applied().get() >= leader_commit
+    })
 }

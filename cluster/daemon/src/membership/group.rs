@@ -17,6 +17,7 @@ mod upkeep;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::TcpStream;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -33,6 +34,7 @@ use crate::identity::{Identity, Unfit, has_data};
 use crate::membership::changes::{Wish, refuse_foreign};
 pub use crate::membership::peer::{Peer, Role, changes, present};
 use crate::membership::report::{self, Report};
+use crate::monitoring::health::MachineProgress;
 
 /// The members of a cluster, as a server knows them.
 pub struct Group {
@@ -55,6 +57,10 @@ pub struct Group {
 
     /// The server's disk, which is set once the server has started serving.
     pub(crate) disk: OnceLock<Persister>,
+    /// Set when the framework has started the program. Never set if the program starts itself.
+    pub(crate) machine: OnceLock<MachineProgress>,
+    /// The connections that wait for the program to start. A simulation has none.
+    pub(crate) early_clients: parking_lot::Mutex<Vec<TcpStream>>,
     /// The time since 1970 at which this server's certificate expires. `None` without TLS.
     pub(crate) certificate_expires: Option<Duration>,
     /// The warning to log if this server's host name resolves to a loopback address.
@@ -91,6 +97,8 @@ impl Group {
             peers: Mutex::new(Arc::new(peers)),
             last_committed_change: Mutex::default(),
             disk: OnceLock::new(),
+            machine: OnceLock::new(),
+            early_clients: parking_lot::Mutex::default(),
             certificate_expires: config.tls.as_ref().map(certs::expires),
             loopback_warning: warnings::loopback(config),
             leader_seen_at: Mutex::new(Some(labrt::now())),
@@ -174,6 +182,13 @@ impl Group {
         let raft = raft.clone();
         let disk = disk.clone();
         report::service(move || Some(group.upgrade()?.report(&raft, &disk)))
+    }
+
+    /// Takes the connections that were accepted before the program started. They do not block, and
+    /// nothing has been read from them.
+    #[doc(hidden)] // for kvd
+    pub fn take_early_clients(&self) -> Vec<TcpStream> {
+        std::mem::take(&mut self.early_clients.lock())
     }
 }
 

@@ -4,6 +4,7 @@
 //! more than "running": see [`Group::await_ready`]. The check never blocks, and repeats itself on a
 //! timer instead.
 
+mod machine;
 mod metrics;
 
 use std::sync::Arc;
@@ -17,6 +18,8 @@ use crate::certs;
 use crate::identity::has_data;
 use crate::membership::group::{Group, Role};
 use crate::membership::report::{self, has_room};
+use machine::Execution;
+pub(crate) use machine::MachineProgress;
 pub use metrics::Page;
 pub(crate) use metrics::prefix;
 
@@ -67,9 +70,9 @@ impl Group {
 
     /// Finishes a readiness check once the leader has answered. A server is ready if it could stand
     /// in for a server that is stopped: it votes, it has its files, free disk space and a valid
-    /// certificate, it catches up within a second (on its disk too), and it reaches enough voters
-    /// to elect the next leader. `has_caught_up` compares it with the leader's answer. Does not
-    /// block.
+    /// certificate, it catches up within a second (on its disk too), its machine executes those
+    /// entries within two [timeouts](rsm::Rsm::set_timeout), and it reaches enough voters to elect
+    /// the next leader. `has_caught_up` compares it with the leader's answer. Does not block.
     pub fn await_ready(
         self: &Arc<Group>,
         raft: &Raft,
@@ -144,7 +147,8 @@ impl ReadinessCheck {
         if let Err(reason) = self.group.check_can_vote(&self.raft) {
             self.finish(Err(reason));
         } else if progress.poll(&self.raft) {
-            self.check_files();
+            let commit = self.raft.inspect(|node| node.commit());
+            self.await_machine(commit, labrt::now());
         } else if labrt::now() >= deadline {
             self.finish(Err("this server is behind the leader"));
         } else {
@@ -152,7 +156,20 @@ impl ReadinessCheck {
         }
     }
 
-    /// The second step: could this server restart from its data directory?
+    /// The second step, which `began` at the given time, and repeats itself until the machine has
+    /// executed the entry `index` or has taken too long.
+    fn await_machine(self, index: Index, began: Instant) {
+        let Some(machine) = self.group.machine.get() else { return self.check_files() };
+        match machine.poll(index, began.elapsed()) {
+            Execution::Done => self.check_files(),
+            Execution::Overdue => self.finish(Err("this server is still executing its log")),
+            Execution::Awaited => {
+                labrt::later(POLL_INTERVAL, move || self.await_machine(index, began));
+            }
+        }
+    }
+
+    /// The third step: could this server restart from its data directory?
     fn check_files(self) {
         if self.group.missing_files().is_empty() {
             self.check_peers(labrt::now() + CATCH_UP_TIMEOUT);

@@ -5,6 +5,7 @@
 //! a [`snapshot`]. Programs of earlier releases open the resources [`by_hand`].
 
 pub(crate) mod by_hand;
+mod early_clients;
 mod own_address;
 pub(crate) mod repair;
 pub(crate) mod resources;

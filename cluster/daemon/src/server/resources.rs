@@ -5,7 +5,7 @@
 //! decides on each new connection whether the peer belongs to the same cluster.
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use anyhow::Context as _;
 use labrt::Persister;
 use labrt::net::Listener;
 
+use super::early_clients::EarlyClients;
 use crate::advice::Advice;
 use crate::config::{Config, Founding, addresses_for_servers, for_servers, warnings};
 use crate::identity::{self, Identity, Roster};
@@ -87,16 +88,23 @@ pub(crate) fn open_resources(
         Some(directory) => Some(Arc::new(Identity::open(config, founding, directory, &persister)?)),
         None => None,
     };
+    let mut early_clients = Vec::new();
     if let Some(identity) = &identity {
         if identity.is_new_and_alone() {
-            listen_for_a_cluster(identity, wire_options.clone(), &listener)?;
+            early_clients = listen_for_a_cluster(identity, wire_options.clone(), &listener)?;
         }
         // Only the framework is certain to do the periodic work that repeats a failed bootstrap.
         if matches!(runner, Runner::Host(_)) {
             identity.allow_starting_over();
         }
     }
-    connect_to_members(config, persister, listener, wire_options, identity)
+
+    let site = connect_to_members(config, persister, listener, wire_options, identity)?;
+    // A program that runs itself would neither serve these connections nor close them.
+    if matches!(runner, Runner::Host(_)) {
+        *site.group.early_clients.lock() = early_clients;
+    }
+    Ok(site)
 }
 
 /// Starts to connect to the other members, and completes the server's resources.
@@ -149,31 +157,44 @@ fn wire_options(
 }
 
 /// Waits until a new server that lists only itself has bootstrapped a cluster, or has found its old
-/// one. Its Raft must not run until then, because it would elect itself.
+/// one. Its Raft must not run until then, because it would elect itself. Returns the connections of
+/// clients that have arrived meanwhile.
 fn listen_for_a_cluster(
     identity: &Arc<Identity>,
     options: wire::Options,
     listener: &Listener,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Vec<TcpStream>> {
     if identity.waits_for().is_none() {
-        return Ok(());
+        return Ok(Vec::new());
     }
 
     log::info!(target: "server", "the data directory is empty: listening for servers with data");
     let endpoint = wire::Endpoint::introduced(options.clone(), Arc::clone(identity) as _)?;
     // Setting the members, even to the same ones, also lets unlisted servers call.
     endpoint.set_members(&options.members);
-    endpoint.listen_on(listener.try_clone()?)?;
 
-    wait_until_in_cluster(identity)?;
+    // A simulated port has no other protocols than wire's.
+    let Some(port) = listener.try_clone()?.into_std() else {
+        endpoint.listen_on(listener.try_clone()?)?;
+        wait_until_in_cluster(identity, || ())?;
+        endpoint.stop();
+        labrt::sleep(POLL_INTERVAL); // until the endpoint accepts no more connections
+        return Ok(Vec::new());
+    };
 
+    let mut early_clients = EarlyClients::new(port)?;
+    wait_until_in_cluster(identity, || {
+        for connection in early_clients.take_wire_connections(labrt::now()) {
+            let _ = endpoint.accept(connection); // after an error, its server connects again
+        }
+    })?;
     endpoint.stop();
-    labrt::sleep(POLL_INTERVAL); // until the endpoint accepts no more connections
-    Ok(())
+    Ok(early_clients.into_connections())
 }
 
-/// Waits until the data directory belongs to a cluster, and logs each new piece of advice.
-fn wait_until_in_cluster(identity: &Identity) -> anyhow::Result<()> {
+/// Waits until the data directory belongs to a cluster, and logs each new piece of advice. Calls
+/// `poll_port` at every [`POLL_INTERVAL`].
+fn wait_until_in_cluster(identity: &Identity, mut poll_port: impl FnMut()) -> anyhow::Result<()> {
     let mut last_advice = Advice::Wait;
     while let Some(objection) = identity.waits_for() {
         if let Some(problem) = identity.reason_to_exit() {
@@ -184,6 +205,7 @@ fn wait_until_in_cluster(identity: &Identity) -> anyhow::Result<()> {
             log::warn!(target: "server", "{text}");
             last_advice = objection.advice;
         }
+        poll_port();
         labrt::sleep(POLL_INTERVAL);
     }
     Ok(())

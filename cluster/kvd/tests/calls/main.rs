@@ -7,6 +7,7 @@ mod redis;
 mod backups;
 mod durability;
 mod files;
+mod first_start;
 mod followers;
 mod front;
 mod http2;

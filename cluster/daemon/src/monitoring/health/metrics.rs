@@ -42,6 +42,8 @@ impl Group {
             let entries = node.last().index.get() - node.base().index.get();
             (node.term().get(), node.commit().get(), node.applied().get(), entries)
         });
+        let executed = self.machine.get().map_or(applied, |machine| machine.executed_index().get());
+        let apply_lag = commit.saturating_sub(executed);
         let leader = self.leader(raft).unwrap_or(0);
         let gauges = [
             ("term", "Raft's term.", term),
@@ -51,7 +53,7 @@ impl Group {
             ("refilling", "1 while recovering a lost disk.", self.is_refilling(raft).into()),
             ("commit_index", "Last committed entry.", commit),
             ("delivered_index", "Last entry handed to the state machine.", applied),
-            ("apply_lag", "Committed entries that the state machine lacks.", commit - applied),
+            ("apply_lag", "Committed entries that the state machine lacks.", apply_lag),
             ("log_entries", "Entries in the log.", entries),
             ("log_bytes", "Bytes of the saved log.", raft.persist_bytes() as u64),
             ("disk_full", "1 if the disk is full.", is_full.into()),

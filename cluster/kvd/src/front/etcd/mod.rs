@@ -234,7 +234,8 @@ fn header(service: &Service, revision: u64) -> ResponseHeader {
 /// This server's own view of the cluster, for which it does not ask the leader.
 fn status(service: &Service) -> StatusResponse {
     let rsm = service.router.rsm();
-    let (commit, applied) = rsm.raft().inspect(|node| (node.commit(), node.applied()));
+    let applied = rsm.executed_index();
+    let commit = rsm.raft().inspect(|node| node.commit());
     let (bytes, revision) = rsm.with_machine(|store| (store.bytes(), store.revision()));
     let header = header(service, revision);
     StatusResponse {

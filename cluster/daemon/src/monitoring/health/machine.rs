@@ -1,0 +1,69 @@
+//! The progress of a server's state machine, for its readiness and its metrics.
+//!
+//! A machine that replays its log is far behind Raft. A busy one is behind too, but by a bounded
+//! time, so a readiness check waits that long to tell the two apart.
+
+use std::sync::Weak;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use raft::Index;
+
+use crate::host::Running;
+
+/// A [`Running`] without its type.
+pub(crate) trait Executing: Send + Sync {
+    fn executed_index(&self) -> Index;
+    fn longest_backlog(&self) -> Duration;
+}
+
+impl<R: Running> Executing for R {
+    fn executed_index(&self) -> Index {
+        self.rsm().executed_index()
+    }
+
+    fn longest_backlog(&self) -> Duration {
+        self.rsm().longest_backlog()
+    }
+}
+
+/// Follows the machine of one server. One that is gone counts as having executed nothing.
+pub(crate) struct MachineProgress {
+    /// Weak, because the server owns the group that owns this.
+    server: Weak<dyn Executing>,
+    /// The last index for which a check has waited in vain. Until the machine gets there, checks
+    /// fail immediately, so that they do not occupy the tasks that also answer `/livez`.
+    overdue: AtomicU64,
+}
+
+/// Whether the machine has executed an entry.
+pub(super) enum Execution {
+    Done,
+    Awaited,
+    Overdue,
+}
+
+impl MachineProgress {
+    pub(crate) fn new(server: Weak<dyn Executing>) -> MachineProgress {
+        MachineProgress { server, overdue: AtomicU64::new(0) }
+    }
+
+    pub(super) fn executed_index(&self) -> Index {
+        self.server.upgrade().map_or(Index::ZERO, |server| server.executed_index())
+    }
+
+    /// Checks on the committed entry `index`, for which the caller has already `waited`.
+    pub(super) fn poll(&self, index: Index, waited: Duration) -> Execution {
+        let Some(server) = self.server.upgrade() else { return Execution::Overdue };
+        let executed = server.executed_index();
+        if executed >= index {
+            return Execution::Done;
+        }
+
+        if waited >= server.longest_backlog() {
+            self.overdue.fetch_max(index.get(), Ordering::Relaxed);
+        }
+        let is_overdue = executed.get() < self.overdue.load(Ordering::Relaxed);
+        if is_overdue { Execution::Overdue } else { Execution::Awaited }
+    }
+}

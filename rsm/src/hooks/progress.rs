@@ -1,0 +1,32 @@
+//! Tells a server's monitoring how far the machine has got.
+//!
+//! Raft cannot know that. It counts an entry as applied once it is in the reader's channel, which
+//! holds the whole log after a restart.
+
+use std::time::Duration;
+
+use raft::Index;
+
+use crate::{Rsm, StateMachine};
+
+impl<M: StateMachine> Rsm<M> {
+    /// The index up to which the machine has executed the log. It includes committed changes of the
+    /// members that follow, because the machine never sees those.
+    #[doc(hidden)] // for the server framework
+    pub fn executed_index(&self) -> Index {
+        let mut executed = self.shared.pending.lock().applied;
+        self.raft().inspect(|node| {
+            while executed < node.commit() && node.is_change(executed.next()) {
+                executed = executed.next();
+            }
+        });
+        executed
+    }
+
+    /// How long a machine that keeps up may need for the entries that are committed now. Admission
+    /// control allows less than one timeout of work, plus one request, which may take another.
+    #[doc(hidden)] // for the server framework
+    pub fn longest_backlog(&self) -> Duration {
+        2 * self.shared.timeout()
+    }
+}
