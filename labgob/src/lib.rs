@@ -132,7 +132,8 @@ pub use stored_types::*;
 ///   `serde_bytes::ByteBuf` and fields with `#[serde(with = "serde_bytes")]` are byte strings. Give
 ///   your byte fields that attribute, because byte strings are several times faster.
 ///
-/// Renaming a type or a field makes it another type.
+/// Renaming a type, a field or a variant makes it another type, unless `#[serde(rename = "old")]`
+/// keeps the stored name.
 ///
 /// # Types that grow
 ///

@@ -75,6 +75,13 @@ pub trait StateMachine: Snapshot + Send + 'static {
     /// The version of the machine's behaviour. Increase it when a new build handles an existing
     /// request differently. Until the new version is activated, `do_op` must still behave as the
     /// old build did: see [`upgraded`](StateMachine::upgraded).
+    ///
+    /// Once all servers run the new build, any request starts the activation, and may itself still
+    /// get the old behaviour. But if the type of requests has grown too, only a request that uses
+    /// the addition does so. Queries and snapshots activate nothing.
+    ///
+    /// A new request needs no higher version. So servers may log `version 0 of the service is
+    /// active`, and they may repeat such a line, as after a restart.
     const VERSION: u32 = 0;
 
     /// Whether the machine supports rolling upgrades. If so, the leader *announces* each new
@@ -99,10 +106,14 @@ pub trait StateMachine: Snapshot + Send + 'static {
     /// - Keep the old behaviour in `do_op` until every server has taken a snapshot after the
     ///   activation, and for as long as you may restore an older backup with this build. Otherwise
     ///   acknowledged requests silently get other results. The command `snapshot` makes all servers
-    ///   take one (see docs/services/stored-types.md).
+    ///   take one (see docs/services/upgrade.md).
     ///
     /// Just before this call, all new fields of the state are reset to their defaults, because the
     /// servers may have executed earlier requests with different builds.
+    ///
+    /// This is also the place to repair a state that is nested too deeply for a snapshot. Add a
+    /// field with a flat type, and move the data there if `version` is at least the new one. Keep
+    /// the old field, but leave it empty. The command `snapshot` succeeds again afterwards.
     fn upgraded(&mut self, version: u32) {
         let _ = version;
     }

@@ -14,9 +14,12 @@
 //! }
 //! ```
 //!
-//! To labgob, such a field is a string. Its type is not part of the fingerprint, so it is up to you
-//! to keep old JSON readable when you change that type. JSON's own limits apply, too: map keys must
-//! be strings or numbers, floats must be finite, and `Some(None)` comes back as `None`.
+//! To labgob, such a field is a string. Its type is not part of the fingerprint, so nothing notices
+//! if two builds read it differently. Once a service has data, leave that type as it is, and add a
+//! second one in a new variant or field (see docs/services/upgrade.md).
+//!
+//! JSON's own limits apply, too: map keys must be strings or numbers, floats must be finite, and
+//! `Some(None)` comes back as `None`.
 //!
 //! This is a separate crate because linking serde_json changes type inference in every crate above
 //! it: `assert_eq!(numbers, [])` no longer compiles. Programs that use labgob must not be affected.

@@ -4,9 +4,9 @@
 //! nothing here reads a clock, draws random numbers or iterates over a `HashMap`. Nothing panics: a
 //! request that is in the log would stop every server, and again after each restart.
 //!
-//! A restart replays the log with the newest code. So once the service has data, change what a
-//! request does only as docs/services/stored-types.md describes, and run the command `snapshot`
-//! before you roll out a build that changes `do_op` or the initial state.
+//! A restart replays the log with the newest code, so an edit here can change results that clients
+//! already have. Once the service has data, look up each change in docs/services/upgrade.md, which
+//! gives the safe steps for it.
 
 use std::collections::BTreeMap;
 

@@ -122,8 +122,7 @@ impl InitialState {
                     target: "server",
                     "server {id} has started with another initial state than this server, so they \
                      may give different answers. Restart the one that is wrong with the right \
-                     build and settings, and then run the command `snapshot`, as you should before \
-                     you roll out any build that changes `do_op` or the initial state (see \
+                     build and settings, and then run the command `snapshot` (see \
                      docs/services/stored-types.md)"
                 );
             }
@@ -183,7 +182,7 @@ fn log_missing_snapshot() {
         target: "server",
         "there is no snapshot yet, so the log is replayed on this build's initial state. If all \
          servers have the state with which the cluster began, run the command `snapshot` before \
-         you roll out a build that changes `do_op` or the initial state. If not, acknowledged \
+         you roll out a build that changes it (see docs/services/upgrade.md). If not, acknowledged \
          writes may be missing: go back to that state"
     );
 }

@@ -3,7 +3,6 @@
 //! [`fixture`] has the service and the machines, and each other module tests one subject.
 
 mod app;
-mod behaviour;
 mod bootstrap;
 mod clients;
 mod files;
@@ -15,3 +14,5 @@ mod restore;
 mod sessions;
 mod settings;
 mod unreadable_state;
+mod upgrades;
+mod warnings;

@@ -34,8 +34,8 @@ impl Releases {
             info!(
                 target: "rsm",
                 "version {} of the service is active. A restart replays the log with the build \
-                 that runs then, so run the command `snapshot` before you roll out a build that \
-                 changes `do_op` or the initial state (see docs/services/stored-types.md)",
+                 that runs then, so later builds must keep the behaviour of earlier versions (see \
+                 docs/services/upgrade.md)",
                 release.version
             );
         } else {

@@ -174,6 +174,8 @@ impl<M: StateMachine> Rsm<M> {
             self.upgrade_in_background_if_changed();
         } else if Some(fingerprint) == Fingerprint::shallow_of::<Operation<M::Request>>() {
             self.attempt_in_background(Rsm::upgrade);
+        } else {
+            self.releases().maybe_warn_of_waiting_version();
         }
     }
 

@@ -26,7 +26,8 @@ use labrt::{Node, channel, sim};
 use rsm::exactly_once::{CallError, Clerk};
 
 pub use service::{
-    PLAIN, PlainSum, Program, RESTORE_BONUS, Sum, TIMED, TIMED_AS_PLAIN, TimedSum, arguments,
+    PLAIN, PlainSum, Program, RESTORE_BONUS, SLOW, SLOW_REQUEST_TIME, Sum, TIMED, TIMED_AS_PLAIN,
+    TimedSum, arguments,
 };
 
 /// The members of most clusters.
@@ -89,7 +90,16 @@ pub struct Cluster {
 
 /// Runs `test` under three seeds, each time with machines on which nothing runs yet.
 pub fn simulate(program: Program, test: fn(&mut Cluster)) {
-    for seed in 1..=3 {
+    simulate_seeds(3, program, test);
+}
+
+/// Like [`simulate`] with one seed, for a long test that leaves little to chance.
+pub fn simulate_once(program: Program, test: fn(&mut Cluster)) {
+    simulate_seeds(1, program, test);
+}
+
+fn simulate_seeds(seeds: u64, program: Program, test: fn(&mut Cluster)) {
+    for seed in 1..=seeds {
         let run = sim::run(sim::Config::new(seed), move || {
             let mut cluster = Cluster {
                 net: SimNet::new(),
@@ -246,16 +256,23 @@ pub fn restart(cluster: &mut Cluster, id: u8, members: &[u8]) {
     wait_until_ready(id);
 }
 
-/// Checks the sum of each server separately. It kills them all, and restores each one's directory
-/// as a new cluster on the [`SPARE`] machine.
+/// Kills these servers, and checks the sum of each separately.
 pub fn assert_sums(cluster: &mut Cluster, ids: &[u8], expected: u64) {
+    check_each_directory(cluster, ids, &|cluster, id, copy| {
+        assert_eq!(cluster.add(&[copy], 0), expected, "server {id}");
+    });
+}
+
+/// Kills these servers, and restores each one's directory as a new cluster on the [`SPARE`]
+/// machine. `check` gets the id of the original, and that of the running copy.
+pub fn check_each_directory(cluster: &mut Cluster, ids: &[u8], check: &dyn Fn(&Cluster, u8, u8)) {
     labrt::sleep(Duration::from_secs(2));
     cluster.kill_all(ids);
     for id in ids {
         cluster.backup = cluster.directories[id].after_power_cut();
         assert_eq!(cluster.restore(SPARE, &[SPARE]).code, 0);
         cluster.start(&[SPARE]);
-        assert_eq!(cluster.add(&[SPARE], 0), expected, "server {id}");
+        check(cluster, *id, SPARE);
         cluster.kill(SPARE);
     }
 }

@@ -3,14 +3,17 @@
 //! The service keeps a sum: `cluster.add(ids, n)` adds to it through these servers and returns it.
 //! `cluster.start` waits until its servers are ready, whereas `cluster.serve` does not wait.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use daemon::App;
 use labrt::files::Folder as _;
 use labrt::sim;
 use labrt::sim::Stalls;
 
 use super::fixture::{
-    ALL, Cluster, PLAIN, TIMED, http_get, ip, member_list, next_server, simulate, wait_for_page,
+    ALL, Cluster, PLAIN, PlainSum, Program, SLOW, SLOW_REQUEST_TIME, TIMED, arguments, connect,
+    http_get, ip, member_list, metric, next_server, simulate, simulate_once, wait_for_page,
     wait_until_ready,
 };
 
@@ -51,6 +54,126 @@ fn followers_that_cannot_reach_each_other_are_not_ready() {
         cluster.kill(other);
         assert!(http_get(one, "/readyz").contains("200 OK"));
     });
+}
+
+/// The requests in a log whose replay takes much longer than a readiness check.
+const SLOW_REQUESTS: u32 = 15;
+
+fn start_with_slow_log(cluster: &mut Cluster) {
+    cluster.start(ALL);
+    let client = connect(ALL);
+    for _ in 0..SLOW_REQUESTS {
+        client.call((1, SLOW.to_owned())).unwrap();
+    }
+}
+
+#[test]
+fn a_server_is_not_ready_while_it_replays_its_log() {
+    simulate_once(PLAIN, |cluster| {
+        start_with_slow_log(cluster);
+        cluster.kill(1);
+        let began = labrt::now();
+        cluster.serve(1, &format!("--cluster {}", member_list(ALL)));
+
+        // The first check waits for 2 s, in which the machine executes a third of the log.
+        wait_for_page(1, "/readyz", "still executing its log");
+        let lag = metric(1, "sum_apply_lag");
+        assert!((9..=12).contains(&lag), "the lag is {lag}");
+
+        let asked_at = labrt::now();
+        assert!(http_get(1, "/readyz").contains("still executing its log"));
+        assert!(asked_at.elapsed() < SLOW_REQUEST_TIME, "a further check has waited too");
+
+        wait_until_ready(1);
+        assert!(began.elapsed() >= SLOW_REQUESTS * SLOW_REQUEST_TIME);
+        assert_eq!(metric(1, "sum_apply_lag"), 0);
+    });
+}
+
+/// For a moment after the election, no server knows that the log is committed.
+#[test]
+fn no_server_is_ready_before_the_replay_if_all_have_restarted() {
+    simulate_once(PLAIN, |cluster| {
+        start_with_slow_log(cluster);
+        cluster.kill_all(ALL);
+        cluster.serve_all(ALL, &format!("--cluster {}", member_list(ALL)));
+
+        for &id in ALL.iter().cycle() {
+            let page = http_get(id, "/readyz");
+            assert!(!page.contains("200 OK"), "server {id} is ready");
+            if page.contains("still executing its log") {
+                break;
+            }
+            labrt::sleep(Duration::from_millis(5));
+        }
+    });
+}
+
+/// The machine never sees the entries that change the members, and here they end the log.
+#[test]
+fn a_change_of_members_leaves_no_lag() {
+    simulate_once(PLAIN, |cluster| {
+        cluster.start(ALL);
+        cluster.add(ALL, 1);
+        let leader = cluster.leader();
+        let follower = next_server(leader);
+        cluster.replace(next_server(follower), 4, &[leader, follower]);
+
+        for id in [leader, follower, 4] {
+            assert_ready(id);
+            assert_eq!(metric(id, "sum_apply_lag"), 0);
+        }
+    });
+}
+
+/// A longer timeout lets the leader admit a backlog of several seconds.
+#[test]
+fn overloaded_servers_stay_ready_while_a_member_is_added() {
+    const WITH_LONG_TIMEOUT: Program = |line, process| {
+        let app = App::plain(PlainSum::default()).extend(|server| {
+            server.rsm().set_timeout(Duration::from_secs(5));
+            Vec::new()
+        });
+        app.run(arguments(line), process)
+    };
+
+    for program in [PLAIN, WITH_LONG_TIMEOUT] {
+        simulate_once(program, |cluster| {
+            cluster.start(ALL);
+            overload();
+            assert_busy_and_ready();
+
+            cluster.serve(4, &format!("--join {}", member_list(ALL)));
+            cluster.run("member", ALL, &format!("add {}", member_list(&[4])));
+            assert_busy_and_ready();
+        });
+    }
+}
+
+/// Starts clients that together always ask for 8 s of work, once the leader knows what it costs.
+fn overload() {
+    let client = Arc::new(connect(ALL));
+    for _ in 0..3 {
+        client.call((1, SLOW.to_owned())).unwrap();
+    }
+    for _ in 0..20 {
+        let client = Arc::clone(&client);
+        labrt::spawn(move || while client.call((1, SLOW.to_owned())).is_ok() {});
+    }
+    labrt::sleep(SLOW_REQUEST_TIME);
+}
+
+fn assert_busy_and_ready() {
+    for &id in ALL {
+        assert_ready(id);
+        assert!(metric(id, "sum_apply_lag") > 0, "server {id} is idle");
+    }
+}
+
+#[track_caller]
+fn assert_ready(id: u8) {
+    let page = http_get(id, "/readyz");
+    assert!(page.contains("200 OK"), "server {id}: {page}");
 }
 
 /// A follower applies a committed entry without waiting for its own disk.

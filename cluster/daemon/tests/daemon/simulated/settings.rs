@@ -15,7 +15,6 @@
 #![expect(clippy::disallowed_types, reason = "the order of hash tables must not matter")]
 
 mod seats;
-mod warnings;
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -28,8 +27,8 @@ use serde::Serialize;
 use super::fixture::{
     ALL, Cluster, Program, arguments, assert_sums, member_list, restart, simulate, wait_until_ready,
 };
+use super::warnings::{assert_no_warning, assert_warned, capture_warnings};
 use seats::{Unsaved, first, grown, prices, seats, versioned};
-use warnings::{assert_no_warning, assert_warned, capture_warnings};
 
 /// `after_restore` makes the command `restore` replay the log, which must keep the settings too.
 fn run(machine: impl Service, line: &str, process: &Process) -> Exit {
@@ -48,7 +47,7 @@ const THREE_UNSTORED_SEATS: Program =
 
 /// Bootstraps a cluster with one program for each server, and asks it to sell three seats.
 fn bootstrap_and_sell(cluster: &mut Cluster, programs: [Program; 3]) {
-    capture_warnings();
+    capture_warnings("initial state");
     for (id, program) in (1..).zip(programs) {
         cluster.program = program;
         cluster.serve(id, &format!("--cluster {}", member_list(ALL)));

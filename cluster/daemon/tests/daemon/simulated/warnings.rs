@@ -1,13 +1,14 @@
-//! Captures the warnings that simulated servers log about their initial state.
+//! Captures the warnings that simulated servers log about one subject.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 thread_local! {
     /// A simulation runs on one thread, so these are the warnings of one test.
     static WARNINGS: RefCell<String> = const { RefCell::new(String::new()) };
+    static SUBJECT: Cell<Option<&'static str>> = const { Cell::new(None) };
 }
 
-/// Collects the warnings about the initial state in [`WARNINGS`].
+/// Collects the warnings that contain [`SUBJECT`] in [`WARNINGS`].
 struct Logger;
 
 impl log::Log for Logger {
@@ -17,7 +18,7 @@ impl log::Log for Logger {
 
     fn log(&self, record: &log::Record<'_>) {
         let line = format!("{}\n", record.args());
-        if line.contains("initial state") {
+        if SUBJECT.get().is_some_and(|subject| line.contains(subject)) {
             WARNINGS.with_borrow_mut(|warnings| warnings.push_str(&line));
         }
     }
@@ -25,8 +26,9 @@ impl log::Log for Logger {
     fn flush(&self) {}
 }
 
-/// Starts to capture warnings, and discards those of earlier runs.
-pub fn capture_warnings() {
+/// Starts to capture the warnings that contain `subject`, and discards those of earlier runs.
+pub fn capture_warnings(subject: &'static str) {
+    SUBJECT.set(Some(subject));
     let _ = log::set_logger(&Logger); // only the first call succeeds
     log::set_max_level(log::LevelFilter::Warn);
     WARNINGS.take();
