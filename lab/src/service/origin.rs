@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::{env, fs};
+use std::{env, fs, io};
 
 use anyhow::{Context as _, Result, bail};
 
@@ -64,11 +64,35 @@ impl Origin {
         let sources = Sources { folder, is_temporary: true };
         let mut git = Command::new("git");
         git.args(["clone", "--quiet", "--depth", "1", "--", url]).arg(&sources.folder);
-        if !git.status().context("cannot start git")?.success() {
-            bail!("git cannot clone {url}");
+        match git.status() {
+            Ok(status) if status.success() => Ok(sources),
+            Ok(_) => bail!("git cannot clone {url}"),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                fetch_with_cargo(url, &sources.folder)
+            }
+            Err(error) => Err(error).context("cannot start git"),
         }
-        Ok(sources)
     }
+}
+
+/// Finds the sources in cargo's cache, which cargo fills without the program `git`. To make it do
+/// so, this creates a package in `scratch` that depends on one small crate of the labs.
+fn fetch_with_cargo(url: &str, scratch: &Path) -> Result<Sources> {
+    const SMALL_CRATE: &str = "labgob";
+    let manifest = scratch.join("Cargo.toml");
+    let text = format!(
+        "[package]\nname = \"fetch\"\nedition = \"2024\"\n[lib]\npath = \"lib.rs\"\n[workspace]\n\
+         [dependencies]\n{SMALL_CRATE} = {{ git = {url:?} }}\n"
+    );
+    fs::create_dir(scratch).with_context(|| format!("cannot create {}", scratch.display()))?;
+    fs::write(&manifest, text)?;
+
+    let metadata = cargo_metadata::MetadataCommand::new().manifest_path(manifest).exec();
+    let packages = metadata.with_context(|| format!("cargo cannot fetch {url}"))?.packages;
+    let package = packages.iter().find(|package| package.name.as_str() == SMALL_CRATE);
+    let root = package.and_then(|package| package.manifest_path.ancestors().nth(2));
+    let root = root.with_context(|| format!("{url} does not contain the labs"))?;
+    Ok(Sources { folder: root.into(), is_temporary: false })
 }
 
 /// A directory with the sources of the labs, which is valid until this value is dropped.

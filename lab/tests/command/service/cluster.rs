@@ -21,7 +21,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub(super) const SIZE: usize = 3;
+    const SIZE: usize = 3;
 
     pub(super) fn start(program: &Path) -> Cluster {
         let servers = Servers::start("stock", TIMEOUT, |servers| {
@@ -35,11 +35,13 @@ impl Cluster {
         Cluster { program: program.to_owned(), servers }
     }
 
-    /// Starts a killed server again, and waits for its first line, which must say that it listens.
-    pub(super) fn restart(&self, id: usize) {
-        spawn_server(&self.program, &self.servers, id);
-        let line = self.servers.process(id).line_with("", TIMEOUT).unwrap_or_default();
-        assert!(line.starts_with(&format!("server {id} listens at ")), "{line}");
+    /// Restarts one server after the other. The first line of each must say that it listens.
+    pub(super) fn restart_each(&self) {
+        for id in 1..=Self::SIZE {
+            spawn_server(&self.program, &self.servers, id);
+            let line = self.servers.process(id).line_with("", TIMEOUT).unwrap_or_default();
+            assert!(line.starts_with(&format!("server {id} listens at ")), "{line}");
+        }
     }
 
     /// The value of the option `--cluster`.
@@ -49,9 +51,14 @@ impl Cluster {
 
     /// Sends a request in JSON, and returns the reply.
     pub(super) fn call(&self, request: &str) -> String {
-        let mut call = Command::new(&self.program);
-        call.args(["call", "--cluster", &self.members(), request]);
-        run_ok(call.arg("--tls").arg(certificates(&self.servers))).trim_end().to_owned()
+        self.run(&["call", request])
+    }
+
+    /// Runs a command that connects to the servers, and returns its output.
+    pub(super) fn run(&self, arguments: &[&str]) -> String {
+        let mut command = Command::new(&self.program);
+        command.args(arguments).args(["--cluster", &self.members()]);
+        run_ok(command.arg("--tls").arg(certificates(&self.servers))).trim_end().to_owned()
     }
 }
 

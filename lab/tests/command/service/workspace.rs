@@ -58,14 +58,21 @@ impl Workspace {
         run_expecting(ERROR, &mut self.new_service(name)).trim_end().to_owned()
     }
 
-    pub(super) fn apply_patch(&self, patch: &str) {
-        let path = self.folder.join("page.patch");
-        fs::write(&path, patch).unwrap();
+    /// Applies the `diff` blocks of a page as a reader does, by finding each hunk's old lines.
+    pub(super) fn apply_diffs(&self, page: &str) {
+        for block in page.split("```").filter_map(|block| block.strip_prefix("diff\n")) {
+            let mut hunks = block.split("\n@@");
+            let (_, file) = hunks.next().unwrap().split_once("+++ b/").unwrap();
+            let path = self.folder.join(file);
 
-        // The folder is inside a repository but does not belong to it.
-        let mut git = Command::new("git");
-        git.current_dir(&self.folder).env("GIT_CEILING_DIRECTORIES", &self.target);
-        run_ok(git.arg("apply").arg(&path));
+            let mut text = fs::read_to_string(&path).unwrap();
+            for hunk in hunks {
+                let old_lines = hunk_without('+', hunk);
+                assert_eq!(text.matches(&old_lines).count(), 1, "in {file}:\n{old_lines}");
+                text = text.replace(&old_lines, &hunk_without('-', hunk));
+            }
+            fs::write(path, text).unwrap();
+        }
     }
 
     /// Builds the server and the tests of a service. Runs the tests, and returns their output.
@@ -111,6 +118,12 @@ impl Drop for Workspace {
         // This removes the links without following them.
         let _ = fs::remove_dir_all(&self.folder);
     }
+}
+
+/// The code in a hunk of a diff, without its header and the lines that have this `sign`.
+fn hunk_without(sign: char, hunk: &str) -> String {
+    let lines = hunk.lines().skip(1).filter(|line| !line.starts_with(sign));
+    lines.map(|line| line.get(1..).unwrap_or_default()).collect::<Vec<_>>().join("\n")
 }
 
 /// Whether this test was built with the whole workspace. A service must be built in the same way,
