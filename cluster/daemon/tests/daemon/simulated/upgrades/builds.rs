@@ -10,6 +10,7 @@
 //! types have the same names, because names are part of the stored data.
 
 #[path = "../../../../../../labgob/json/src/lib.rs"]
+#[allow(dead_code, reason = "only the attribute is used, and not the wrapper")]
 mod labgob_json;
 
 use rsm::StateMachine;
