@@ -16,7 +16,7 @@
 //!
 //! To labgob, such a field is a string. Its type is not part of the fingerprint, so nothing notices
 //! if two builds read it differently. Once a service has data, leave that type as it is, and add a
-//! second one in a new variant or field (see docs/services/upgrade.md).
+//! second one in a new variant or field.
 //!
 //! JSON's own limits apply, too: map keys must be strings or numbers, floats must be finite, and
 //! `Some(None)` comes back as `None`.
