@@ -38,7 +38,6 @@ pub(crate) fn overloaded(network: Network, execution: Execution) -> Environment 
     const WORK_IN_TIMEOUTS: Range<f64> = 2.0..6.0;
     const MIN_CLIENTS: f64 = 8.0;
     const DEADLINE_FACTOR: Range<f64> = 1.0..4.0;
-    const MIN_SHARE_WITH_COSTLY_REQUESTS: f64 = 0.5;
 
     let mut environment = slow_hardware(network, execution);
     let calls_per_timeout = environment.capacity() * environment.timeout.as_secs_f64();
@@ -46,11 +45,7 @@ pub(crate) fn overloaded(network: Network, execution: Execution) -> Environment 
     environment.clients = clients.max(MIN_CLIENTS) as usize;
     environment.deadline = environment.shortest_deadline().mul_f64(log_uniform(DEADLINE_FACTOR));
     environment.upset = burst_or_failover(environment.timeout, calls_per_timeout);
-
-    // The manual promises less if a single request takes more than a fifth of the timeout.
-    if environment.highest_cost() > environment.timeout / 5 {
-        environment.min_share = MIN_SHARE_WITH_COSTLY_REQUESTS;
-    }
+    environment.allow_for_documented_limits();
     environment
 }
 
@@ -66,7 +61,8 @@ pub(crate) fn below_capacity(network: Network) -> Environment {
     Environment { upset: Upset::Failover(environment.timeout), ..environment.with_load(load) }
 }
 
-/// A server returns to a state of some megabytes, while writes take most of the links.
+/// A server returns to a state of some megabytes, while writes take most of the links. They stay
+/// below the manual's 4 MiB for each sync, because of [`MAX_BYTES_PER_SECOND`].
 pub(crate) fn returning_server(network: Network) -> Environment {
     const SOME_MEGABYTES: Range<f64> = 1e6..8e6;
     const LOAD: Range<f64> = 0.5..0.75;

@@ -127,6 +127,31 @@ impl Environment {
         Environment { load, deadline, clients, ..self }
     }
 
+    /// Expects only about half of the capacity in the two cases in which the manual does: with
+    /// costly requests, and with two bottlenecks.
+    pub(crate) fn allow_for_documented_limits(&mut self) {
+        const MIN_SHARE_WITH_COSTLY_REQUESTS: f64 = 0.5;
+        /// Two equally busy resources that take turns reach 0.5, around which measurements scatter.
+        const MIN_SHARE_WITH_TWO_BOTTLENECKS: f64 = 0.45;
+        /// One streak of heavy requests would decide a shorter measurement.
+        const MEASURED_REQUESTS: u32 = 100;
+
+        if self.mean_demand().has_two_bottlenecks() {
+            self.min_share = MIN_SHARE_WITH_TWO_BOTTLENECKS;
+            self.measured_requests = MEASURED_REQUESTS;
+        } else if self.highest_cost() > self.timeout / 5 {
+            self.min_share = MIN_SHARE_WITH_COSTLY_REQUESTS;
+            self.measured_requests = MEASURED_REQUESTS;
+        }
+    }
+
+    /// Whether an answer to `request` shows that the log makes progress. In an overload, logged
+    /// reads compete with the writes for its places, and no client is guaranteed a turn.
+    pub(crate) fn counts_as_progress(&self, request: Request) -> bool {
+        let reads_compete = self.is_overloaded() && self.reads == rsm::Reads::Logged;
+        !request.is_read || reads_compete
+    }
+
     pub(crate) fn servers(&self) -> usize {
         self.sync_times.len()
     }
@@ -184,10 +209,13 @@ impl Environment {
         Demand { machine: cost, link: bytes / self.bandwidth as f64 }
     }
 
+    fn mean_demand(&self) -> Demand {
+        self.demand(self.cost_secs.mean(), self.mean_bytes())
+    }
+
     /// The most requests per second that any implementation could answer on this hardware.
     pub(crate) fn capacity(&self) -> f64 {
-        let demand = self.demand(self.cost_secs.mean(), self.mean_bytes());
-        1.0 / demand.bottleneck()
+        1.0 / self.mean_demand().bottleneck()
     }
 
     /// The seconds for which `request` occupies the machine, and a link. Throughput is measured in

@@ -6,7 +6,7 @@
 //! 3. **Calm.** The load falls. Now every call must be answered, and every server must catch up.
 //!
 //! Throughout, the test framework's *nemesis* injects the crashes, and its *oracle* fails the run
-//! if writes pause for too long. A load is given as a multiple of the *capacity*, the most calls
+//! if the log stalls too long. A load is given as a multiple of the *capacity*, the most calls
 //! per second that the environment's hardware allows.
 
 use std::sync::Arc;
@@ -134,7 +134,7 @@ fn start_steady_writer<S: Service>(load: &Arc<Load<S>>) -> Clients {
     const WRITES_PER_SECOND: f64 = 2.0;
     const VALUE_BYTES: usize = 8;
 
-    load.expect_next_write();
+    load.expect_next_answer();
     load.start_clients(1, WRITES_PER_SECOND, |_| Request::write(VALUE_BYTES))
 }
 
@@ -217,17 +217,18 @@ fn report_and_check<S: Service>(load: &Load<S>, performance: Performance, calm_a
     let pause = load.longest_pause();
     let lost = load.lost_since(calm_at);
     let copies = load.group.copies_per_entry();
+    let min_share =
+        if environment.load > LIGHT_LOAD { environment.min_share } else { MIN_SHARE_AT_LIGHT_LOAD };
+
     let seed = runner::current().seed().unwrap_or_default();
     println!(
-        "seed {seed}: share {served_share:.2}, took {:.2} of its bound, pause {:.1} of {:.1} s, \
-         lost {lost}, copies {copies:.2}; {environment}",
+        "seed {seed}: share {served_share:.2}, needs {min_share}, took {:.2} of its bound, \
+         pause {:.1} of {:.1} s, lost {lost}, copies {copies:.2}; {environment}",
         bound_used.unwrap_or_default(),
         pause.as_secs_f64(),
         recovery_time(environment).as_secs_f64(),
     );
 
-    let min_share =
-        if environment.load > LIGHT_LOAD { environment.min_share } else { MIN_SHARE_AT_LIGHT_LOAD };
     assert!(
         served_share >= min_share,
         "the service does {served_share:.2} of what it could do, but must do {min_share}"

@@ -19,6 +19,11 @@ impl Demand {
     pub(crate) fn bottleneck(self) -> f64 {
         self.machine.max(self.link)
     }
+
+    /// Whether the other one is at least half as busy.
+    pub(crate) fn has_two_bottlenecks(self) -> bool {
+        self.machine.min(self.link) >= self.bottleneck() / 2.0
+    }
 }
 
 /// What a request asks of the group.
