@@ -105,10 +105,21 @@ pub(crate) fn check<M: Model>(
     options: &Options<'_>,
     detail: Detail,
 ) -> Result<Report, HistoryError> {
+    check_selected(model, history, options, detail, None)
+}
+
+/// [`check`] for the partition with this name, or else for all.
+pub(crate) fn check_selected<M: Model>(
+    model: &M,
+    history: &[Operation<M::Input, M::Output>],
+    options: &Options<'_>,
+    detail: Detail,
+    partition: Option<&str>,
+) -> Result<Report, HistoryError> {
     // Some models can prune the search once they have seen the whole history.
     let informed = model.informed(history);
     let model = informed.as_ref().unwrap_or(model);
-    let timelines = split(model, history)?;
+    let timelines = select(split(model, history)?, partition);
     if let Some(progress) = options.progress {
         progress.begin(timelines.iter().map(|timeline| timeline.events.len()).sum());
     }
@@ -128,6 +139,14 @@ pub(crate) fn check<M: Model>(
     let tasks: Vec<&dyn Solve> = tasks.iter().map(|task| task as &dyn Solve).collect();
     let outcomes = Scheduler::solve_all(&tasks, options, detail);
     build_report(model, history, &timelines, outcomes, detail)
+}
+
+/// Keeps only the named partition, if any. Not generic, so that it is compiled once for all models.
+fn select(mut timelines: Vec<Timeline>, partition: Option<&str>) -> Vec<Timeline> {
+    if let Some(name) = partition {
+        timelines.retain(|timeline| timeline.name == name);
+    }
+    timelines
 }
 
 /// Reports on the partitions that have an outcome. Fails if the model has contradicted itself.

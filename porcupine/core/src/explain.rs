@@ -25,9 +25,12 @@ mod shrink;
 mod writers;
 
 use crate::budget::Budget;
-use crate::check::{Options, PartitionReport, Stuck, Verdict, check_operations_verbose};
+use crate::check::{
+    Options, PartitionReport, Stuck, Verdict, check_operations_verbose, check_selected,
+};
 use crate::history::{HistoryError, Operation};
 use crate::model::{Model, OperationOf};
+use crate::search::Detail;
 use crate::split::split;
 use crate::timeline::sort_by_time;
 use describe::Description;
@@ -90,6 +93,24 @@ pub fn explain_with_failed<M: Model<Input: Clone, Output: Clone>>(
     options: &Options<'_>,
 ) -> Result<Option<Explanation>, HistoryError> {
     let report = check_operations_verbose(model, history, options)?;
+    let Some(partition) = report.first_illegal() else { return Ok(None) };
+    Ok(explain_partition(model, history, partition, failed, options, None))
+}
+
+/// Like [`explain_with_failed`], but looks only at the partition with this `name`, however hard the
+/// others are. Returns `None` unless that one is known to be illegal.
+///
+/// # Errors
+///
+/// [`HistoryError`] if the history is invalid. It names the entry.
+pub fn explain_only<M: Model<Input: Clone, Output: Clone>>(
+    model: &M,
+    history: &[Operation<M::Input, M::Output>],
+    name: &str,
+    failed: &[Operation<M::Input, M::Output>],
+    options: &Options<'_>,
+) -> Result<Option<Explanation>, HistoryError> {
+    let report = check_selected(model, history, options, Detail::Orders, Some(name))?;
     let Some(partition) = report.first_illegal() else { return Ok(None) };
     Ok(explain_partition(model, history, partition, failed, options, None))
 }

@@ -130,10 +130,10 @@ pub use picture::{PictureOptions, picture};
 pub use recorder::{Call, Client, Heard, Recorder};
 
 // Items that only other crates of this workspace need.
-#[doc(hidden)] // for the command
-pub use explain::explain_with_failed;
 #[doc(hidden)] // for tester
 pub use explain::explain_within;
+#[doc(hidden)] // for the command
+pub use explain::{explain_only, explain_with_failed};
 #[doc(hidden)] // for porcupine::formats
 pub use history::unused_clients;
 #[doc(hidden)] // for the models of porcupine::workloads

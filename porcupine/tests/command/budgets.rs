@@ -56,6 +56,18 @@ fn an_exponential_search_ends_with_its_budget() {
     }
 }
 
+/// The hard key would use up the time, and leave none to explain the other.
+#[test]
+fn an_explanation_does_not_wait_for_another_key() {
+    let lost_append = r#"{"client":40,"op":"append","key":"z","value":"x","call":0,"return":1}
+        {"client":40,"op":"get","key":"z","out_value":"","call":2,"return":3}"#;
+    let path = write_file("hard-key.jsonl", &(exponential_history() + lost_append));
+    porcupine(&["check", "--explain", "--timeout", "30s", &path])
+        .finds_violation()
+        .prints("These 2 operations contradict each other")
+        .prints("Without the answer of any one of them there would be an order");
+}
+
 /// Puts and gets alternate, and each put writes its own index. Each get sees the put before it,
 /// except that the one at index `stale_get` sees the one at `old_put`.
 #[cfg(unix)]

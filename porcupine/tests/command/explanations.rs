@@ -5,6 +5,8 @@
 //! assertions. [`lost_add`] builds a history that adds the numbers below a count to a set, and then
 //! reads all of them except 6.
 
+use rig::browser::{browse, data};
+
 use crate::support::{check_with, json_lines, lost_add, porcupine, write_file};
 
 /// The read has 299 members, of which the explanation lists only the first twelve.
@@ -37,6 +39,25 @@ fn an_explanation_shortens_long_values() {
         run.prints("more characters) …éé").prints("ééy");
         assert!(run.text.len() < 6_000, "{}", run.text);
     }
+}
+
+/// Both keys are violated. The verdict names the one with fewer operations, which sorts last.
+#[test]
+fn the_explanation_and_the_page_are_about_the_key_of_the_verdict() {
+    let history = json_lines(&[
+        r#""op":"write","key":"apple","value":1"#,
+        r#""op":"write","key":"apple","value":2"#,
+        r#""op":"read","key":"apple","value":1"#,
+        r#""op":"write","key":"pear","value":1"#,
+        r#""op":"read","key":"pear","value":null"#,
+    ]);
+    let page_path = write_file("two-keys.html", "");
+    let run = check_with(&history, &["--explain", "--html", &page_path]);
+    run.finds_violation().prints("These 2 operations contradict").prints("pear").omits("apple");
+
+    let page = std::fs::read_to_string(page_path).unwrap();
+    let Some((dom, _)) = browse("two-keys-opened.html", &page, "violation") else { return };
+    assert_eq!(data(&dom, "selected"), "4", "the read of pear");
 }
 
 /// An operation in Jepsen's text format.

@@ -11,8 +11,8 @@ use anyhow::{Context, Result, bail};
 use porcupine::formats::{History, Notes};
 use porcupine::{
     Annotation, Budget, Explanation, HistoryError, Model, Operation, Options, PictureOptions,
-    Report, Verdict, check_operations, check_operations_verbose, check_partitions,
-    explain_with_failed, one_line, picture_with_names,
+    Report, Verdict, check_operations, check_operations_verbose, check_partitions, explain_only,
+    one_line, picture_with_names,
 };
 
 use crate::arguments::{CheckArgs, ModelName};
@@ -98,10 +98,11 @@ impl Check<'_> {
         if is_illegal {
             self.publish_hints(model, &mut summary, &options.budget)?;
         }
-        let explanation = if is_illegal && self.wants_explanation() {
-            explain_with_failed(model, operations, failed, &options)?
-        } else {
-            None
+        let explanation = match report.first_illegal() {
+            Some(partition) if self.wants_explanation() => {
+                explain_only(model, operations, &partition.name, failed, &options)?
+            }
+            _ => None,
         };
         if is_illegal && self.args.explain {
             summary.explanation = explanation.as_ref();
