@@ -4,8 +4,9 @@
 //! schedule that the page offers in a menu. The test stays running as a [`Worker`], which reads one
 //! schedule per line and answers with one line of data for the page.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::path::Path;
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, ErrorKind, Write as _};
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 
 use anyhow::{Context as _, Result, bail};
@@ -78,9 +79,7 @@ impl Playground {
         let schedule = serde_json::to_string_pretty(&self.with_test_name(schedule)?)? + "\n";
         let folder = runner::runs_folder().join("saved");
         std::fs::create_dir_all(&folder)?;
-        let count = std::fs::read_dir(&folder)?.count();
-        let path = folder.join(format!("{}-{}.json", self.test.name(), count + 1));
-        std::fs::write(&path, schedule)?;
+        let path = write_new_file(&folder, self.test.name(), &schedule)?;
         Ok(json!(runner::replay_command(&path)).to_string())
     }
 
@@ -92,6 +91,20 @@ impl Playground {
         let start =
             json!({ "package": self.test.package, "test": self.test.name(), "scenes": scenes });
         Ok(view::page::playground(&data, &start.to_string()))
+    }
+}
+
+/// Writes `content` to `STEM-N.json`. It replaces no file, even if earlier ones were moved away or
+/// another playground saves at the same moment.
+fn write_new_file(folder: &Path, stem: &str, content: &str) -> io::Result<PathBuf> {
+    let mut number = std::fs::read_dir(folder)?.count() + 1;
+    loop {
+        let path = folder.join(format!("{stem}-{number}.json"));
+        match File::create_new(&path) {
+            Ok(mut file) => return file.write_all(content.as_bytes()).map(|()| path),
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => number += 1,
+            Err(error) => return Err(error),
+        }
     }
 }
 

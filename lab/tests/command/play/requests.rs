@@ -3,10 +3,12 @@
 //! `POST /run` runs a test under the schedule in its body. Here that is one of the tests in
 //! [`crate::misbehaving`], which go wrong as their names say under [`bad_seeds`].
 
+use std::fs;
+
 use serde_json::{Value, json};
 
 use super::server::{Response, Server};
-use crate::{bad_seeds, good_seed};
+use crate::{bad_seeds, from_shell, good_seed, this_binary};
 
 const OK: Option<u16> = Some(200);
 const FORBIDDEN: Option<u16> = Some(403);
@@ -106,4 +108,23 @@ fn unknown_paths_and_bad_bodies_are_refused() {
     // The server stops reading at its limit, so the connection may break before the answer arrives.
     let oversized = format!(r#"{{"seed":1,"fails":"{}"}}"#, "x".repeat(2 * 1024 * 1024));
     assert!(matches!(status("POST /save", &oversized), None | UNPROCESSABLE));
+}
+
+#[test]
+fn a_save_replaces_no_earlier_one() {
+    let runs = tempfile::tempdir().unwrap();
+    let mut play = from_shell(&["play", "--binary", &this_binary(), "--test", "panics"]);
+    let server = Server::spawn(play.env("LAB_RUNS", runs.path()));
+    let save = |seed: u64| assert_eq!(server.post("/save", &json!({ "seed": seed })).status, OK);
+    let file = |number: u64| runs.path().join(format!("saved/panics-{number}.json"));
+
+    save(1);
+    save(2);
+    fs::remove_file(file(1)).unwrap();
+    save(3);
+
+    for number in [2, 3] {
+        let schedule: Value = fs::read_to_string(file(number)).unwrap().parse().unwrap();
+        assert_eq!(schedule["seed"], number);
+    }
 }

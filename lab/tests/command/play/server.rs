@@ -2,6 +2,7 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::process::Command;
 use std::time::Duration;
 
 use rig::Process;
@@ -30,7 +31,12 @@ pub struct Response {
 impl Server {
     /// Starts `lab play` on a free port. Without arguments, it runs Raft.
     pub fn start(arguments: &[&str]) -> Server {
-        let process = Process::spawn(lab_with_same_build(&["play", "--port", "0"]).args(arguments));
+        Server::spawn(lab_with_same_build(&["play"]).args(arguments))
+    }
+
+    /// Starts this `lab play` command on a free port.
+    pub fn spawn(play: &mut Command) -> Server {
+        let process = Process::spawn(play.args(["--port", "0"]));
         let first_line = process.line_with("", START_TIMEOUT).expect("lab play starts");
         let address = first_line.strip_prefix("Open http://").and_then(|url| url.split('/').next());
         Server { address: address.expect("an address").to_owned(), _process: process }

@@ -188,3 +188,32 @@ fn decode_base64(text: &str) -> Vec<u8> {
     }
     bytes
 }
+
+#[test]
+fn overlapping_faults_are_told_as_they_happened() {
+    let Some(mut page) = Page::open() else { return };
+    let fault = |kind: &str, server: u64, at_ms: u64| json!({ "kind": kind, "who": { "server": server }, "at_ms": at_ms, "lasts_ms": 1000 });
+    let faults = json!([
+        fault("crash", 0, 1500),
+        fault("crash", 0, 2200),
+        fault("isolate", 1, 500),
+        fault("isolate", 1, 500),
+        fault("isolate", 1, 1500),
+        { "kind": "partition", "one": [1, 2], "at_ms": 2000, "lasts_ms": 1000 },
+    ]);
+
+    // A new address must not reload this page, which would forget the faults.
+    page.value(&format!("location.hash = 'view=1,2'; plan.faults = {faults}; ask('/run')"));
+
+    let of_faults = "D.story.steps.filter((step) => !step.text.includes('term'))";
+    let told = format!("{of_faults}.map((step) => Math.round(step.t / MS) + ' ' + step.text)");
+    let expected = json!([
+        "500 S1 is cut off",
+        "1500 S0 crashes",
+        "2000 S1 and S2 are cut off",
+        "3000 S1 and S2 are back",
+        "3200 S0 restarts",
+    ]);
+    assert_eq!(page.value(&told), expected);
+    page.assert_no_script_errors();
+}

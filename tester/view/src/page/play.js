@@ -161,21 +161,61 @@ function adopt(data) {
   D.story = { title: "what happens", steps: narrate(), faults: [], endsWell: true }; // a red line marks a failure
   takeStory();
   shades = plan.faults.filter((f) => f.kind !== "crash").flatMap((f) => lanesOf(f).map((lane) => {
-    const isCut = ["isolate", "partition"].includes(f.kind), label = isCut ? "cut off" : words(f);
+    const isCut = cutsOff(f), label = isCut ? "cut off" : words(f);
     return { lane: lane.id, label, isCut, from: f.at_ms * MS, to: (f.at_ms + f.lasts_ms) * MS };
   }));
 }
 const lanesOf = (f) => targets().filter((lane) => named(f).includes(numberOf(lane.short)));
+const cutsOff = (f) => ["isolate", "partition"].includes(f.kind);
+const endMs = (f) => Math.min(f.at_ms + f.lasts_ms, plan.duration_ms);
+// Crashes and restarts are read from the run, because several blocks may keep a server down.
+function stepsOfCrashes(lane) {
+  const told = [];
+  let isDown = false;
+  for (const { t, what } of lane.marks) {
+    if (MARKS[what] !== (isDown ? "start" : "crash")) continue;
+    isDown = !isDown;
+    told.push({ t, lane, text: `${lane.short} ${isDown ? "crashes" : "restarts"}` });
+  }
+  return told;
+}
+// Joins the blocks of the same fault that overlap or touch.
+function joinBlocks(faults) {
+  const joined = [];
+  for (const f of [...faults].sort((a, b) => a.at_ms - b.at_ms)) {
+    const earlier = joined.find((other) => words(other) === words(f) && f.at_ms <= endMs(other));
+    if (earlier) earlier.lasts_ms = Math.max(endMs(earlier), endMs(f)) - earlier.at_ms;
+    else joined.push({ ...f });
+  }
+  return joined;
+}
+// Where the other faults begin and end. A server is back only once no block cuts it off.
+function stepsOfBlocks() {
+  const faults = joinBlocks(plan.faults.filter((f) => f.kind !== "crash"));
+  const subject = (group) =>
+    `${group.map((lane) => lane.short).join(" and ")} ${group.length > 1 ? "are" : "is"}`;
+  const isCutAt = (lane, ms) =>
+    faults.some((f) => cutsOff(f) && f.at_ms <= ms && ms < endMs(f) && lanesOf(f).includes(lane));
+
+  const told = [];
+  const add = (ms, [lane], text) => told.push({ t: ms * MS, lane, text });
+  for (const f of faults) {
+    const affected = lanesOf(f);
+    if (cutsOff(f) && affected.length) {
+      const back = affected.filter((lane) => !isCutAt(lane, endMs(f)));
+      add(f.at_ms, affected, `${subject(affected)} cut off`);
+      if (back.length) add(endMs(f), back, `${subject(back)} back`);
+    } else {
+      add(f.at_ms, affected, `A fault begins: ${words(f)}`);
+      add(endMs(f), affected, `The fault ends: ${words(f)}`);
+    }
+  }
+  return told;
+}
 // The steps of the run: the faults, who leads, and the elections that are lost.
 function narrate() {
   const told = [], add = (t, lane, text) => t <= last && told.push({ t, nodes: [lane?.name], text });
-  for (const f of plan.faults) {
-    const [lane] = lanesOf(f), names = lanesOf(f).map((it) => it.short).join(" and "), is = lanesOf(f).length > 1 ? "are" : "is";
-    const cut = [`${names} ${is} cut off`, `${names} ${is} back`];
-    const [begins, ends] = lane && { crash: [`${names} crashes`, `${names} restarts`], isolate: cut, partition: cut }[f.kind] ||
-      [`A fault begins: ${words(f)}`, `The fault ends: ${words(f)}`];
-    add(f.at_ms * MS, lane, begins); add((f.at_ms + f.lasts_ms) * MS, lane, ends);
-  }
+  for (const step of [...stepsOfBlocks(), ...targets().flatMap(stepsOfCrashes)]) add(step.t, step.lane, step.text);
   for (const lane of targets()) {
     const roles = lane.spans.map((s) => ROLES[s.role]);
     lane.spans.forEach((s, i) => {

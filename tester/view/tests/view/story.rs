@@ -295,3 +295,25 @@ fn a_lesson_shows_its_design_change_story_and_chapter() {
     }
     assert!(browser.problems.is_empty(), "{:?}", browser.problems);
 }
+
+#[test]
+fn an_open_page_follows_a_new_address() {
+    let Some(mut browser) = Browser::start() else { return };
+    let report =
+        "<script>onload = () => parent.postMessage(document.body.dataset.to, '*')</script>";
+    let html = page_of_crowded_story().html + report;
+    Page { file_name: "address.html", html }.open_in(&mut browser, "first");
+
+    // The test steers a copy in a frame, because a reload of the tab could interrupt its polls.
+    browser.value(
+        "let endMs = null;
+         onmessage = (event) => { if (event.source !== window) endMs = event.data / 1e6; };
+         const copy = document.body.appendChild(document.createElement('iframe'));
+         copy.style = 'position: fixed; width: 1200px; height: 700px';
+         copy.src = '?copy';",
+    );
+    browser.wait_for("endMs !== null");
+
+    browser.value("endMs = null; copy.src = '?copy#view=3,14'");
+    browser.wait_for("Math.round(endMs) === 14");
+}
