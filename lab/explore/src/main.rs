@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use std::{fmt, fs};
 
 use anyhow::{Context as _, Result};
-use raft_explore::{Limitation, Outcome, Progress, Trace};
+use raft_explore::{CoreServer, Limitation, Outcome, Progress, States, Trace};
 use view::trace::TRACE_FILE;
 
 use crate::searches::{ExploreArgs, Kind, Search};
@@ -28,6 +28,14 @@ enum Verdict {
     /// It has reached the limit on states without finding a violation.
     Incomplete,
     Violation,
+}
+
+/// What executing a run again adds to its trace. The default is for a run that cannot be repeated.
+#[derive(Default)]
+struct Repetition {
+    /// The commands of a scenario.
+    script: Option<String>,
+    states: States,
 }
 
 fn main() -> ExitCode {
@@ -79,13 +87,17 @@ fn run_search(search: &Search, states: usize) -> Result<Verdict> {
         Kind::Plan => {
             let outcome = plan.explore(report)?;
             drop(status);
-            conclude(search, outcome, start.elapsed(), |trace| Ok(Some(plan.script(trace)?)))
+            conclude(search, outcome, start.elapsed(), |trace| {
+                let states = States::of(trace, plan.initial_group()?);
+                Ok(Repetition { script: Some(plan.script(trace)?), states })
+            })
         }
         Kind::Conflicts => {
             let outcome = raft_explore::explore_conflicts(&plan.limits, report)?;
             drop(status);
             conclude(search, outcome, start.elapsed(), |trace| {
-                Ok(Some(raft_explore::script_of_conflicts(trace)))
+                let states = States::of(trace, CoreServer::conflicting()?);
+                Ok(Repetition { script: Some(raft_explore::script_of_conflicts(trace)), states })
             })
         }
         Kind::ForgottenVote => {
@@ -93,7 +105,8 @@ fn run_search(search: &Search, states: usize) -> Result<Verdict> {
             let limits = raft_explore::Limits { changes: plan.transfers, ..plan.limits };
             let (outcome, coverage) = raft_explore::explore_forgotten_vote(&limits, report)?;
             drop(status);
-            let verdict = conclude(search, outcome, start.elapsed(), |_| Ok(None))?;
+            let verdict =
+                conclude(search, outcome, start.elapsed(), |_| Ok(Repetition::default()))?;
             println!(
                 "  {} states follow the dangerous order; the recovery has ended in {}",
                 coverage.dangerous, coverage.recovered
@@ -103,13 +116,12 @@ fn run_search(search: &Search, states: usize) -> Result<Verdict> {
     }
 }
 
-/// Prints the outcome, and saves a run that breaks a property. `script` returns the commands that
-/// repeat the run, if there are any.
+/// Prints the outcome, and saves a run that breaks a property.
 fn conclude<M: fmt::Display>(
     search: &Search,
     outcome: Outcome<M>,
     elapsed: Duration,
-    script: impl Fn(&Trace<M>) -> Result<Option<String>>,
+    repeat: impl Fn(&Trace<M>) -> Result<Repetition>,
 ) -> Result<Verdict> {
     let statistics = |progress: Progress| {
         let Progress { depth, states, steps, .. } = progress;
@@ -129,9 +141,10 @@ fn conclude<M: fmt::Display>(
         Outcome::Violation { problem, trace, progress } => {
             println!("FAIL: {problem}\n\nThe shortest run that breaks it:\n\n{trace}");
             let folder = runner::runs_folder().join("explore");
-            let page = timeline::write(&folder, &problem, &trace, search)?;
+            let Repetition { script, states } = repeat(&trace)?;
+            let page = timeline::write(&folder, &problem, &trace, &states, search)?;
             println!("  page: {}", page.display());
-            if let Some(script) = script(&trace)? {
+            if let Some(script) = script {
                 let file = folder.join("scenario.txt");
                 fs::write(&file, format!("# {problem}\n\n{script}---\n"))
                     .with_context(|| format!("cannot write {}", file.display()))?;

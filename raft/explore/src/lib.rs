@@ -58,6 +58,7 @@ mod search;
 mod server;
 mod spent;
 mod start;
+mod states;
 mod trace;
 
 pub use action::Action;
@@ -70,6 +71,8 @@ pub use plan::{Plan, switches};
 pub use script::{script, script_from, script_of_conflicts};
 pub use server::{Entry, Event, Server, View};
 pub use start::Start;
+#[doc(hidden)] // for `lab explore`
+pub use states::States;
 pub use trace::{Happened, Step, Trace};
 
 use raft_core::consensus::{RestoreError, Rules};

@@ -103,6 +103,15 @@ impl Plan {
         Ok(script::append_trace(script, calls, group, trace))
     }
 
+    /// The servers at the start of this search.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    #[doc(hidden)] // for `lab explore`
+    pub fn initial_group(&self) -> Result<Vec<CoreServer>, Error> {
+        Ok(self.prelude()?.group)
+    }
+
     /// The number of learners, if the members can change.
     fn learners(&self) -> Option<u32> {
         (self.limits.changes > 0).then(|| self.learners.min(self.servers.saturating_sub(1)))
