@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use anyhow::{Result, bail};
 
 use super::causes::Failure;
+use super::gaps::Source;
 use super::report::{Report, TestReport};
 
 /// A time of this many seconds or more can only come from a damaged file.
@@ -30,6 +31,9 @@ impl Report {
             bail!("{} has failed, but was not run", failure.test);
         }
 
+        if !self.sources().iter().all(Source::is_valid) {
+            bail!("its part or its range of seeds cannot exist");
+        }
         self.check_magnitudes()
     }
 

@@ -2,40 +2,71 @@
 //!
 //! A *sweep* runs tests under a range of seeds, and a *slice* is one machine's share of that range.
 //! A combined pass rate means something only if all reports come from the same build and no run is
-//! counted twice, so anything else is refused.
+//! counted twice, so anything else is refused. The slices of one sweep must also agree in their
+//! [settings](super::settings).
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 
+use super::gaps::{self, Source};
 use super::report::{Report, ReportFile, TestReport};
-use super::slices::{self, Reports};
+use super::slices;
 
 /// Merges the reports in these files or in one directory, prints the result and writes it to
-/// `json`. Returns whether the whole sweep passed, which it has not if a slice is missing.
+/// `json`. Returns whether all runs passed. A directory must also have every slice, whereas someone
+/// who names files may leave some out on purpose.
 pub fn merge(paths: &[PathBuf], json: Option<&Path>) -> Result<bool> {
-    let Reports { files, missing } = match paths {
-        [folder] if folder.is_dir() => slices::read(folder)?,
-        _ => Reports { files: ReportFile::read_all(paths)?, missing: Vec::new() },
-    };
-    let mut merged = Report::merge(&files)?;
-    merged.complete &= missing.is_empty();
+    let is_folder = matches!(paths, [path] if path.is_dir());
+    let files = if is_folder { slices::read(&paths[0])? } else { ReportFile::read_all(paths)? };
 
-    print!("{}", merged.text());
-    if !missing.is_empty() {
-        println!("MISSING: part {}", slices::format_numbers(&missing));
+    let mut merged = Report::merge(&files)?;
+    let gaps = gaps::find(&merged.merged_from);
+    merged.complete = gaps.is_empty() && merged.merged_from.iter().all(|source| source.complete);
+
+    if !merged.settings.is_empty() {
+        println!("settings: {}", merged.settings);
     }
+    print!("{}", merged.text());
+    for gap in &gaps {
+        println!("MISSING: {gap}");
+    }
+
     if let Some(path) = json {
         merged.write(path)?;
     }
-    Ok(merged.is_pass() && missing.is_empty())
+    let has_required_slices = gaps.is_empty() || !is_folder;
+    Ok(merged.is_pass() && has_required_slices)
+}
+
+/// Checks that the slices of each sweep were run under the same settings.
+fn check_same_settings(files: &[ReportFile]) -> Result<()> {
+    // The first slice of each sweep, with the name of its file.
+    let mut firsts: Vec<(&str, Source)> = Vec::new();
+    for ReportFile { name, report } in files {
+        for source in report.sources().into_iter().filter(|source| source.scope.is_some()) {
+            let found = firsts.iter().find(|(_, first)| first.scope == source.scope);
+            let Some((first_name, first)) = found else {
+                firsts.push((name, source));
+                continue;
+            };
+            if let Some(setting) = first.settings.conflict_with(&source.settings) {
+                bail!(
+                    "{first_name} and {name} cannot be merged: they are parts of one sweep, but \
+                     differ in {setting}; run one of them again"
+                );
+            }
+        }
+    }
+    Ok(())
 }
 
 impl Report {
     /// Adds up the reports of sweeps that have run the same build under different seeds or tests.
     fn merge(files: &[ReportFile]) -> Result<Report> {
         let Some(first) = files.first() else { bail!("which reports?") };
-        let mut sum = Report { part: None, ..first.report.clone() };
+        let mut sum =
+            Report { part: None, merged_from: first.report.sources(), ..first.report.clone() };
 
         for (position, file) in files.iter().enumerate().skip(1) {
             first.check_same_build(file)?;
@@ -45,12 +76,14 @@ impl Report {
             sum.add(file.report.clone());
             sum.check().with_context(|| format!("the sum with {} is inconsistent", file.name))?;
         }
+        check_same_settings(files)?;
         Ok(sum)
     }
 
     /// Adds the runs of `other`, which must not be in this report yet.
     fn add(&mut self, other: Report) {
-        self.complete &= other.complete;
+        self.merged_from.extend(other.sources());
+        self.settings.add(&other.settings);
         if self.scope != other.scope {
             self.scope = None;
         }

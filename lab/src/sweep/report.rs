@@ -14,7 +14,9 @@ use anyhow::{Context as _, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use super::causes::Failure;
+use super::gaps::Source;
 use super::seed_slice::SeedSlice;
+use super::settings::RunSettings;
 
 /// The version of the JSON format. Increase it if the meaning of a field changes.
 const FORMAT: u32 = 1;
@@ -23,17 +25,23 @@ const FORMAT: u32 = 1;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Report {
     pub format: u32,
-    /// The version of the code, if git knows it.
+    /// The version of the code, if it is known.
     pub code: Option<String>,
     /// `sim` or `threads`.
     pub backend: String,
     /// The cargo profile in which the tests were built.
     pub profile: String,
+    /// Releases before 0.1.14 recorded none.
+    #[serde(default, skip_serializing_if = "RunSettings::is_empty")]
+    pub settings: RunSettings,
     /// The tests and seeds of the whole sweep; `None` for merged reports of different sweeps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<Scope>,
     /// The slice of the seeds; `None` for a whole sweep and for merged reports.
     pub part: Option<SeedSlice>,
+    /// Empty unless this is a merged report.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub merged_from: Vec<Source>,
     /// Whether every seed was run.
     pub complete: bool,
     /// Wall-clock time in seconds. In merged reports, the sum.
@@ -52,6 +60,15 @@ impl Report {
             profile: profile.to_owned(),
             ..Report::default()
         }
+    }
+
+    /// The sweeps and slices whose runs this report has.
+    pub fn sources(&self) -> Vec<Source> {
+        if !self.merged_from.is_empty() {
+            return self.merged_from.clone();
+        }
+        let Report { part, complete, .. } = *self;
+        vec![Source { scope: self.scope.clone(), part, complete, settings: self.settings.clone() }]
     }
 
     pub fn runs(&self) -> u64 {

@@ -38,7 +38,7 @@ impl Folder {
     }
 
     /// Whether part `number` is finished, which means that its report has the same code version,
-    /// profile, back end and scope as `expected`. A report for another code version will be
+    /// profile, back end, settings and scope as `expected`. Any other report of that scope will be
     /// replaced.
     ///
     /// # Errors
@@ -61,8 +61,11 @@ impl Folder {
         }
 
         let is_same_code = found.code.is_some() && found.code == expected.code;
-        let is_same_setup = found.profile == expected.profile && found.backend == expected.backend;
-        Ok(found.complete && is_same_code && is_same_setup)
+        let is_same_setup = found.profile == expected.profile
+            && found.backend == expected.backend
+            && found.settings == expected.settings;
+        let is_same_part = found.part == Some(SeedSlice { number, of: self.part_count });
+        Ok(found.complete && is_same_part && is_same_code && is_same_setup)
     }
 
     /// Those of the parts with these `numbers` that are not [finished](Folder::is_finished).
@@ -101,31 +104,20 @@ fn create_unique_file(folder: &Path, stem: &str) -> io::Result<PathBuf> {
     }
 }
 
-/// The existing and the missing parts of a folder.
-pub struct Reports {
-    pub files: Vec<ReportFile>,
-    pub missing: Vec<SeedSlice>,
-}
-
 /// Reads all parts in a folder. Fails if there are none, or if they disagree about their number.
-pub fn read(folder: &Path) -> Result<Reports> {
+pub fn read(folder: &Path) -> Result<Vec<ReportFile>> {
     let files = ReportFile::read_all(&part_files(folder)?)?;
     let Some(first_part) = files.first().and_then(|file| file.report.part) else {
         bail!("{} has no parts of a sweep", folder.display());
     };
     let part_count = first_part.of;
 
-    let mut present = Vec::new();
     for file in &files {
-        match file.report.part {
-            Some(part) if part.of == part_count => present.push(part),
-            _ => bail!("{} is one of {part_count} parts, and {} is not", files[0].name, file.name),
+        if file.report.part.is_none_or(|part| part.of != part_count) {
+            bail!("{} is one of {part_count} parts, and {} is not", files[0].name, file.name);
         }
     }
-
-    let all_parts = (1..=part_count).map(|number| SeedSlice { number, of: part_count });
-    let missing = all_parts.filter(|part| !present.contains(part)).collect();
-    Ok(Reports { files, missing })
+    Ok(files)
 }
 
 /// The paths of the finished parts, in order.
@@ -142,20 +134,6 @@ fn part_files(folder: &Path) -> Result<Vec<PathBuf>> {
     }
     paths.sort();
     Ok(paths)
-}
-
-/// The numbers of parts, with ranges: `3, 7 to 9 of 16`.
-pub fn format_numbers(parts: &[SeedSlice]) -> String {
-    let mut items = Vec::new();
-    for consecutive in parts.chunk_by(|part, next| part.number + 1 == next.number) {
-        match consecutive {
-            [first, _, .., last] => items.push(format!("{} to {}", first.number, last.number)),
-            one_or_two => items.extend(one_or_two.iter().map(|part| part.number.to_string())),
-        }
-    }
-
-    let part_count = parts.first().map_or(0, |part| part.of);
-    format!("{} of {part_count}", items.join(", "))
 }
 
 #[cfg(test)]

@@ -29,6 +29,8 @@ mod seed_slices;
 mod service;
 mod shapes;
 mod sweep;
+mod sweep_gaps;
+mod sweep_settings;
 mod two_crates;
 mod usage_errors;
 mod whole_crates;
