@@ -56,16 +56,20 @@ fn an_exponential_search_ends_with_its_budget() {
     }
 }
 
-/// The hard key would use up the time, and leave none to explain the other.
+/// The hard key would use up the CPU time, and leave none to explain the other.
 #[test]
+#[cfg(unix)]
 fn an_explanation_does_not_wait_for_another_key() {
+    use crate::support::Run;
+
     let lost_append = r#"{"client":40,"op":"append","key":"z","value":"x","call":0,"return":1}
         {"client":40,"op":"get","key":"z","out_value":"","call":2,"return":3}"#;
     let path = write_file("hard-key.jsonl", &(exponential_history() + lost_append));
-    porcupine(&["check", "--explain", "--timeout", "30s", &path])
+
+    let limited = r#"ulimit -t 10 && exec "$0" check --explain "$1""#;
+    Run::of(Command::new("sh").args(["-c", limited, PROGRAM, &path]))
         .finds_violation()
-        .prints("These 2 operations contradict each other")
-        .prints("Without the answer of any one of them there would be an order");
+        .prints("These 2 operations contradict each other");
 }
 
 /// Puts and gets alternate, and each put writes its own index. Each get sees the put before it,

@@ -189,10 +189,14 @@ fn decode_base64(text: &str) -> Vec<u8> {
     bytes
 }
 
+/// A fault of one second.
+fn fault(kind: &str, server: u64, at_ms: u64) -> Value {
+    json!({ "kind": kind, "who": { "server": server }, "at_ms": at_ms, "lasts_ms": 1000 })
+}
+
 #[test]
 fn overlapping_faults_are_told_as_they_happened() {
     let Some(mut page) = Page::open() else { return };
-    let fault = |kind: &str, server: u64, at_ms: u64| json!({ "kind": kind, "who": { "server": server }, "at_ms": at_ms, "lasts_ms": 1000 });
     let faults = json!([
         fault("crash", 0, 1500),
         fault("crash", 0, 2200),
