@@ -93,6 +93,8 @@ pub(crate) struct Environment {
     pub(crate) measured_requests: u32,
     /// The share of what it could do that the service must do, unless its load is light.
     pub(crate) min_share: f64,
+    /// Whether the measurement after a failover waits for the new leader's machine to catch up.
+    pub(crate) awaits_backlog: bool,
 }
 
 impl Environment {
@@ -117,6 +119,7 @@ impl Environment {
             timeout: SECOND,
             measured_requests: 25,
             min_share: 0.7,
+            awaits_backlog: false,
         }
     }
 
@@ -128,7 +131,7 @@ impl Environment {
     }
 
     /// Expects only about half of the capacity in the two cases in which the manual does: with
-    /// costly requests, and with two bottlenecks.
+    /// costly requests, and with two bottlenecks. Nor does it measure during a new leader's backlog.
     pub(crate) fn allow_for_documented_limits(&mut self) {
         const MIN_SHARE_WITH_COSTLY_REQUESTS: f64 = 0.5;
         /// Two equally busy resources that take turns reach 0.5, around which measurements scatter.
@@ -136,6 +139,7 @@ impl Environment {
         /// One streak of heavy requests would decide a shorter measurement.
         const MEASURED_REQUESTS: u32 = 100;
 
+        self.awaits_backlog = !self.highest_cost().is_zero();
         if self.mean_demand().has_two_bottlenecks() {
             self.min_share = MIN_SHARE_WITH_TWO_BOTTLENECKS;
             self.measured_requests = MEASURED_REQUESTS;

@@ -22,7 +22,7 @@ use crate::filling::{Filling, fill_state};
 use crate::group::{Group, LOADED_GROUP};
 use crate::load::{Clients, Load};
 use crate::services::Service;
-use crate::time_bounds::{budgets, catch_up_time, move_time, recovery_time};
+use crate::time_bounds::{backlog_time, budgets, catch_up_time, move_time, recovery_time};
 use crate::workload::Request;
 
 /// The load in the calm phase, as a share of the capacity.
@@ -34,6 +34,8 @@ const MIN_SHARE_AT_LIGHT_LOAD: f64 = 0.9;
 
 /// On average, a follower must be sent each entry less often than this.
 const MAX_COPIES_PER_ENTRY: f64 = 1.5;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The times up to the upset. They are fixed at the start, because the nemesis must know them.
 struct Timetable {
@@ -150,6 +152,9 @@ fn go_through_upset<S: Service>(load: &Arc<Load<S>>) -> Option<f64> {
         }
         Upset::Failover(_) => {
             sleep(recovery_time(environment));
+            if environment.awaits_backlog {
+                wait_for_backlog(load);
+            }
             None
         }
         Upset::Return(downtime) => {
@@ -162,6 +167,17 @@ fn go_through_upset<S: Service>(load: &Arc<Load<S>>) -> Option<f64> {
     }
 }
 
+/// Waits until a new request has passed through the log, and so through all that was ahead of it. A
+/// leader that has just restarted, for example, must first execute its whole log again.
+fn wait_for_backlog<S: Service>(load: &Load<S>) {
+    let environment = &load.group.environment;
+    let began = now();
+    wait_within(backlog_time(environment), "the new leader is still behind", environment, || {
+        sleep(POLL_INTERVAL);
+        load.has_progressed_since(began)
+    });
+}
+
 /// Lets each of the `callers` begin one call within a hundredth of a second.
 fn start_burst<S: Service>(load: &Arc<Load<S>>, callers: usize) {
     let calls_per_second = 100.0 * callers.max(1) as f64;
@@ -171,8 +187,6 @@ fn start_burst<S: Service>(load: &Arc<Load<S>>, callers: usize) {
 
 /// Carries out a join or a leave. Returns the share of its time bound that this took.
 fn move_shards<S: Service>(load: &Arc<Load<S>>) -> f64 {
-    const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
     let environment = &load.group.environment;
     let change = tester::spawn({
         let load = Arc::clone(load);

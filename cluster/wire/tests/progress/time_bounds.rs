@@ -20,6 +20,15 @@ pub(crate) fn recovery_time(environment: &Environment) -> Duration {
     election + search + 2 * attempt
 }
 
+/// The time within which a new leader must answer a new request, after the [`recovery_time`]. It
+/// may have admitted costly ones before it knew their cost, and clients first end their open calls.
+pub(crate) fn backlog_time(environment: &Environment) -> Duration {
+    const ADMITTED_AT_FIRST: u32 = 64;
+
+    let backlog = ADMITTED_AT_FIRST * environment.highest_cost();
+    backlog + environment.deadline + recovery_time(environment)
+}
+
 /// The oracle's limits for RPCs and memory are meant for the labs' light loads, so they are lifted.
 pub(crate) fn budgets(environment: &Environment, schedule: &Schedule) -> Budgets {
     const LIFTED: u64 = 1 << 40;
