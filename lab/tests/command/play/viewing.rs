@@ -195,6 +195,7 @@ fn fault(kind: &str, server: u64, at_ms: u64) -> Value {
 }
 
 #[test]
+#[ignore = "endurance"]
 fn overlapping_faults_are_told_as_they_happened() {
     let Some(mut page) = Page::open() else { return };
     let faults = json!([

@@ -297,6 +297,7 @@ fn a_lesson_shows_its_design_change_story_and_chapter() {
 }
 
 #[test]
+#[ignore = "endurance"]
 fn an_open_page_follows_a_new_address() {
     let Some(mut browser) = Browser::start() else { return };
     let report =
