@@ -56,6 +56,22 @@ fn an_exponential_search_ends_with_its_budget() {
     }
 }
 
+/// The hard key would use up the CPU time, and leave none to explain the other.
+#[test]
+#[cfg(unix)]
+fn an_explanation_does_not_wait_for_another_key() {
+    use crate::support::Run;
+
+    let lost_append = r#"{"client":40,"op":"append","key":"z","value":"x","call":0,"return":1}
+        {"client":40,"op":"get","key":"z","out_value":"","call":2,"return":3}"#;
+    let path = write_file("hard-key.jsonl", &(exponential_history() + lost_append));
+
+    let limited = r#"ulimit -t 10 && exec "$0" check --explain "$1""#;
+    Run::of(Command::new("sh").args(["-c", limited, PROGRAM, &path]))
+        .finds_violation()
+        .prints("These 2 operations contradict each other");
+}
+
 /// Puts and gets alternate, and each put writes its own index. Each get sees the put before it,
 /// except that the one at index `stale_get` sees the one at `old_put`.
 #[cfg(unix)]

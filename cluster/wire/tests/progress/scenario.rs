@@ -6,7 +6,7 @@
 //! 3. **Calm.** The load falls. Now every call must be answered, and every server must catch up.
 //!
 //! Throughout, the test framework's *nemesis* injects the crashes, and its *oracle* fails the run
-//! if writes pause for too long. A load is given as a multiple of the *capacity*, the most calls
+//! if the log stalls too long. A load is given as a multiple of the *capacity*, the most calls
 //! per second that the environment's hardware allows.
 
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::filling::{Filling, fill_state};
 use crate::group::{Group, LOADED_GROUP};
 use crate::load::{Clients, Load};
 use crate::services::Service;
-use crate::time_bounds::{budgets, catch_up_time, move_time, recovery_time};
+use crate::time_bounds::{backlog_time, budgets, catch_up_time, move_time, recovery_time};
 use crate::workload::Request;
 
 /// The load in the calm phase, as a share of the capacity.
@@ -34,6 +34,8 @@ const MIN_SHARE_AT_LIGHT_LOAD: f64 = 0.9;
 
 /// On average, a follower must be sent each entry less often than this.
 const MAX_COPIES_PER_ENTRY: f64 = 1.5;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The times up to the upset. They are fixed at the start, because the nemesis must know them.
 struct Timetable {
@@ -134,7 +136,7 @@ fn start_steady_writer<S: Service>(load: &Arc<Load<S>>) -> Clients {
     const WRITES_PER_SECOND: f64 = 2.0;
     const VALUE_BYTES: usize = 8;
 
-    load.expect_next_write();
+    load.expect_next_answer();
     load.start_clients(1, WRITES_PER_SECOND, |_| Request::write(VALUE_BYTES))
 }
 
@@ -150,6 +152,9 @@ fn go_through_upset<S: Service>(load: &Arc<Load<S>>) -> Option<f64> {
         }
         Upset::Failover(_) => {
             sleep(recovery_time(environment));
+            if environment.awaits_backlog {
+                wait_for_backlog(load);
+            }
             None
         }
         Upset::Return(downtime) => {
@@ -162,6 +167,17 @@ fn go_through_upset<S: Service>(load: &Arc<Load<S>>) -> Option<f64> {
     }
 }
 
+/// Waits until a new request has passed through the log, and so through all that was ahead of it. A
+/// leader that has just restarted, for example, must first execute its whole log again.
+fn wait_for_backlog<S: Service>(load: &Load<S>) {
+    let environment = &load.group.environment;
+    let began = now();
+    wait_within(backlog_time(environment), "the new leader is still behind", environment, || {
+        sleep(POLL_INTERVAL);
+        load.has_progressed_since(began)
+    });
+}
+
 /// Lets each of the `callers` begin one call within a hundredth of a second.
 fn start_burst<S: Service>(load: &Arc<Load<S>>, callers: usize) {
     let calls_per_second = 100.0 * callers.max(1) as f64;
@@ -171,8 +187,6 @@ fn start_burst<S: Service>(load: &Arc<Load<S>>, callers: usize) {
 
 /// Carries out a join or a leave. Returns the share of its time bound that this took.
 fn move_shards<S: Service>(load: &Arc<Load<S>>) -> f64 {
-    const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
     let environment = &load.group.environment;
     let change = tester::spawn({
         let load = Arc::clone(load);
@@ -217,17 +231,18 @@ fn report_and_check<S: Service>(load: &Load<S>, performance: Performance, calm_a
     let pause = load.longest_pause();
     let lost = load.lost_since(calm_at);
     let copies = load.group.copies_per_entry();
+    let min_share =
+        if environment.load > LIGHT_LOAD { environment.min_share } else { MIN_SHARE_AT_LIGHT_LOAD };
+
     let seed = runner::current().seed().unwrap_or_default();
     println!(
-        "seed {seed}: share {served_share:.2}, took {:.2} of its bound, pause {:.1} of {:.1} s, \
-         lost {lost}, copies {copies:.2}; {environment}",
+        "seed {seed}: share {served_share:.2}, needs {min_share}, took {:.2} of its bound, \
+         pause {:.1} of {:.1} s, lost {lost}, copies {copies:.2}; {environment}",
         bound_used.unwrap_or_default(),
         pause.as_secs_f64(),
         recovery_time(environment).as_secs_f64(),
     );
 
-    let min_share =
-        if environment.load > LIGHT_LOAD { environment.min_share } else { MIN_SHARE_AT_LIGHT_LOAD };
     assert!(
         served_share >= min_share,
         "the service does {served_share:.2} of what it could do, but must do {min_share}"
