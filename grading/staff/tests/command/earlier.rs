@@ -18,12 +18,12 @@ fn points(course: &Course) -> Vec<String> {
     rows
 }
 
-fn copy_results_of_0_1_6(course: &Course) {
+fn copy_results(release: &str, course: &Course) {
     let root = handout::root().unwrap();
     let unpacked = Command::new("sh").arg(root.join("maintenance/compat/unpack")).status();
     assert!(unpacked.unwrap().success());
 
-    let data = root.join("target/compat/22f33b1/data");
+    let data = root.join(format!("target/compat/{release}/data"));
     let mut copy = Command::new("cp");
     copy.arg("-R").args([data.join("results"), data.join("course")]).arg(course.path(""));
     assert!(copy.status().unwrap().success());
@@ -31,8 +31,18 @@ fn copy_results_of_0_1_6(course: &Course) {
 
 #[test]
 fn the_results_of_release_0_1_6_are_read_completely() {
+    assert_read_completely("22f33b1");
+}
+
+/// These also record their inputs.
+#[test]
+fn the_results_of_release_0_1_13_are_read_completely() {
+    assert_read_completely("33fbd0d");
+}
+
+fn assert_read_completely(release: &str) {
     let course = Course::new();
-    copy_results_of_0_1_6(&course);
+    copy_results(release, &course);
     let tables = || ["results/gradebook.csv", "results/term.csv"].map(|path| course.read(path));
     let before = tables();
 
@@ -64,7 +74,7 @@ fn the_results_of_release_0_1_6_are_read_completely() {
 #[test]
 fn results_of_two_releases_need_a_look() {
     let course = Course::new();
-    copy_results_of_0_1_6(&course);
+    copy_results("22f33b1", &course);
     // Pretend that Bob was graded at another release's commit.
     let report = "results/bob/runs/1/report.json";
     course.write(report, course.read(report).replace("22f33b1b", "4ff0d27a"));
