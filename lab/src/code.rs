@@ -5,8 +5,10 @@
 //! Git cannot tell these apart, and an archive has no history, so we ask cargo for the packages:
 //! those of the workspace, and those that it uses by path.
 //!
-//! The *sources* of a package are its Rust and TOML files, and all files in `src` and `tests`.
+//! The *sources* of a package are its Rust, TOML and protobuf files, the files that its code
+//! includes by name, and the data in `tests`. Any other file that a run opens is not covered.
 
+mod includes;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +19,7 @@ use std::path::{Path, PathBuf};
 use cargo_metadata::MetadataCommand;
 
 use crate::binaries::root;
+use includes::included_files;
 
 /// The files that decide how a workspace is built.
 const SETTINGS: [&str; 4] =
@@ -24,6 +27,11 @@ const SETTINGS: [&str; 4] =
 
 /// The further folders from which the grader makes its handout. Every file in them is a source.
 const HANDOUT_FOLDERS: [&str; 3] = ["lab/handout/data", "solutions/raft", "solutions/kvraft"];
+
+const CODE_ENDINGS: [&str; 3] = [".rs", ".toml", ".proto"];
+
+/// The endings of what editors, `patch`, Python and schedulers leave among the sources.
+const STRAY_ENDINGS: [&str; 6] = ["~", "#", ".orig", ".pyc", ".log", ".out"];
 
 /// The version of the code in this project: the release of `lab` and a checksum of the sources, as
 /// in `0.1.14-9c41d07e`. Equal sources have the same version in any folder, with or without git.
@@ -93,36 +101,57 @@ impl Sources {
             return;
         }
 
-        let has_only_sources = name.split('/').any(|part| part == "src" || part == "tests")
+        let has_only_sources = name.split('/').any(|part| part == "tests")
             || HANDOUT_FOLDERS.iter().any(|handout_folder| name.starts_with(handout_folder));
         for entry in visible_entries(&folder) {
             let path = folder.join(&entry);
             let entry_name = format!("{name}/{entry}");
             if path.is_dir() {
                 self.add_folder(&path, &entry_name);
-            } else if has_only_sources || entry.ends_with(".rs") || entry.ends_with(".toml") {
+            } else if has_only_sources || has_ending(&entry, &CODE_ENDINGS) {
                 self.add_file(&path, &entry_name);
             }
         }
     }
 
     fn add_file(&mut self, path: &Path, name: &str) {
-        // A file that cannot be read cannot be compiled either, and reading a pipe could block.
-        if path.is_file()
-            && let Ok(content) = fs::read(path)
-        {
-            self.checksum.update(format!("{name}\0{}\0", content.len()).as_bytes());
-            self.checksum.update(&content);
+        let Some(content) = read_file(path) else { return };
+        // A sweep that writes into `tests` must not change the version that it records.
+        if name.ends_with(".json") && crate::sweep::is_report(&content) {
+            return;
         }
+        self.add_content(name, &content);
+
+        if name.ends_with(".rs")
+            && let Some(folder) = path.parent()
+        {
+            for included in included_files(&content, folder) {
+                self.add_content(name, &read_file(&included).unwrap_or_default());
+            }
+        }
+    }
+
+    fn add_content(&mut self, name: &str, content: &[u8]) {
+        self.checksum.update(format!("{name}\0{}\0", content.len()).as_bytes());
+        self.checksum.update(content);
     }
 }
 
-/// The sorted names in a folder, without hidden files and editors' backups.
+/// A file that cannot be read cannot be compiled either, and reading a pipe could block.
+fn read_file(path: &Path) -> Option<Vec<u8>> {
+    if path.is_file() { fs::read(path).ok() } else { None }
+}
+
+fn has_ending(name: &str, endings: &[&str]) -> bool {
+    endings.iter().any(|ending| name.ends_with(ending))
+}
+
+/// The sorted names in a folder, without hidden and stray files.
 fn visible_entries(folder: &Path) -> BTreeSet<String> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries
         .filter_map(|entry| entry.file_name().into_string().ok())
-        .filter(|name| !name.starts_with(['.', '#']) && !name.ends_with('~'))
+        .filter(|name| !name.starts_with('.') && !has_ending(name, &STRAY_ENDINGS))
         .collect()
 }
 

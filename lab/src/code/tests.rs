@@ -42,10 +42,17 @@ impl Project {
 #[test]
 fn an_edit_of_any_source_changes_the_version() {
     let project = Project::new();
+    project.append("labs/one/src/lib.rs", r#"include_str!("../prices.csv");"#);
+    project.append("labs/one/src/lib.rs", r#"include!(concat!(env!("CARGO_MANIFEST_DIR"), "/a"))"#);
+    project.append("labs/one/src/lib.rs", r#"#[path = "../../common.rs"] mod common;"#);
+
     let mut before = project.version();
     for file in [
         "labs/one/src/lib.rs",
         "labs/one/build.rs",
+        "labs/one/prices.csv",
+        "labs/one/a",
+        "labs/common.rs",
         "labs/one/tests/schedules/votes.json",
         "labs/lab/handout/data/raft.cuts",
         "labs/Cargo.lock",
@@ -69,11 +76,14 @@ fn a_copy_with_submissions_reports_and_builds_has_the_same_version() {
         "labs/one/sweep/part-1-of-2.json",
         "labs/one/build/CACHEDIR.TAG",
         "labs/one/build/generated.rs",
-        "labs/one/src/.lib.rs.swp",
-        "labs/one/src/lib.rs~",
+        "labs/one/tests/.main.rs.swp",
+        "labs/one/tests/main.rs~",
     ] {
         copy.append(file, "\n");
     }
+    let report = r#"{"format": 1, "backend": "sim", "profile": "dev", "complete": true,
+        "wall_s": 1, "tests": [], "failures": [], "marks": {}}"#;
+    copy.append("labs/one/tests/runs.json", report);
     symlink("..", copy.0.path().join("labs/one/src/circle")).unwrap();
 
     assert_eq!(copy.version(), Project::new().version());
