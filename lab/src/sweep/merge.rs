@@ -3,7 +3,7 @@
 //! A *sweep* runs tests under a range of seeds, and a *slice* is one machine's share of that range.
 //! A combined pass rate means something only if all reports come from the same build and no run is
 //! counted twice, so anything else is refused. The slices of one sweep must also agree in their
-//! [settings](super::settings).
+//! servers' [settings](super::settings).
 
 use std::path::{Path, PathBuf};
 

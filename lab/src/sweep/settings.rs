@@ -18,8 +18,8 @@ const WITHOUT_EFFECT: [&str; 6] =
 const WORKER_TIMEOUT: &str = "--worker-timeout";
 const BINARY: &str = "--binary";
 
-/// Limits on a worker, which can fail a run, but leave a passing one as it is.
-const WORKER_LIMITS: [&str; 2] = [WORKER_TIMEOUT, "LAB_MEMORY_MB"];
+/// These say how the servers under test work.
+const SERVER_VARIABLES: [&str; 3] = ["LAB_DISK", "LAB_LOAD", "LAB_RULES"];
 
 /// The value of a setting in which merged reports differ.
 const MIXED: &str = "(mixed)";
@@ -59,11 +59,10 @@ impl RunSettings {
         self.0.is_empty()
     }
 
-    /// A setting that keeps two reports from being slices of one sweep. Each machine may have its
-    /// own limits and compiler flags.
+    /// A setting that keeps two reports from being slices of one sweep. In all others, machines
+    /// may differ for harmless reasons, such as a script's own `LAB_HOST`.
     pub fn conflict_with(&self, other: &RunSettings) -> Option<String> {
-        let is_per_machine = |name: &str| WORKER_LIMITS.contains(&name) || is_for_compiler(name);
-        self.differences(other).into_iter().find(|name| !is_per_machine(name))
+        self.differences(other).into_iter().find(|name| SERVER_VARIABLES.contains(&name.as_str()))
     }
 
     /// Makes these settings describe the runs of `other` too.
@@ -90,7 +89,7 @@ impl fmt::Display for RunSettings {
 fn can_change_runs(variable: &str) -> bool {
     let reaches_workers = !runner::Settings::VARIABLES.contains(&variable);
     let is_ours = variable.starts_with("LAB_") && !WITHOUT_EFFECT.contains(&variable);
-    (is_ours && reaches_workers) || WORKER_LIMITS.contains(&variable) || is_for_compiler(variable)
+    (is_ours && reaches_workers) || is_for_compiler(variable)
 }
 
 /// Such a variable can switch off assertions, for example.

@@ -106,9 +106,14 @@ fn slices_of_different_sweeps_do_not_complete_each_other() {
 #[test]
 fn other_sweeps_and_limits_may_differ_but_are_marked() {
     let on_files = with(slice("b", 1, 1), "settings", json!({ "LAB_DISK": "files" }));
-    let patient = with(slice("a", 2, 2), "settings", json!({ "--worker-timeout": "500" }));
+    let own_settings = json!({ "--worker-timeout": "500", "LAB_HOST": "b" });
+    let patient = with(slice("a", 2, 2), "settings", own_settings);
     let output = merge(Named::Files, &[slice("a", 1, 2), patient, on_files]).output;
-    assert_result(&output, PASS, "settings: --worker-timeout=(mixed) LAB_DISK=(mixed)\n");
+    assert_result(
+        &output,
+        PASS,
+        "settings: --worker-timeout=(mixed) LAB_DISK=(mixed) LAB_HOST=(mixed)\n",
+    );
 }
 
 #[test]
