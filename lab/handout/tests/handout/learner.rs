@@ -176,7 +176,7 @@ fn a_handout_takes_corrections() {
 #[test]
 #[ignore = "endurance"]
 fn a_correction_adds_the_make_commands_and_keeps_every_makefile() {
-    const OWN_RULES: &str = "all: test-3a\ntest-3a: ; echo mine\n";
+    const OWN_RULES: &str = "all: test-3a\ntest-3a: | log ; echo mine\n";
     if git::is_missing() {
         return;
     }
@@ -216,6 +216,7 @@ fn a_correction_adds_the_make_commands_and_keeps_every_makefile() {
 
     for repo in [staff, pulling, patching] {
         assert_eq!(repo.read("Makefile"), OWN_RULES);
+        repo.write("log", "a prerequisite of their own rule, and not our command");
         for goals in [&[][..], &["test-3a"]] {
             let commands = repo.dry_make(goals);
             assert!(
