@@ -3,6 +3,7 @@
 
 use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
 use std::io::{self, Read as _, Write as _};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -13,6 +14,10 @@ use crate::server::running::Running;
 
 /// The number of HTTP requests that are answered at the same time. Further ones wait.
 const WORKERS: usize = 4;
+
+/// So many requests for `/readyz` get a task of their own, because they may wait seconds for the
+/// state machine, and must not hold up `/livez` meanwhile. Further ones occupy a worker.
+const MAX_READINESS_TASKS: usize = 32;
 
 /// The timeout for receiving a request, and for sending its response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -69,10 +74,12 @@ impl Probes {
                 }
             }
         });
+        let worker =
+            Worker { server: Arc::clone(&probes.server), readiness_checks: Arc::default() };
         for _ in 0..WORKERS {
             let streams = streams.clone();
-            let server = Arc::clone(&probes.server);
-            labrt::spawn_named("probe", move || run_worker(&streams, &server));
+            let worker = worker.clone();
+            labrt::spawn_named("probe", move || worker.run(&streams));
         }
         Ok(probes)
     }
@@ -93,26 +100,55 @@ impl Drop for Probes {
     }
 }
 
-/// Answers one connection after the other, until no more are accepted.
-fn run_worker(streams: &channel::Receiver<Stream>, server: &ServerSlot) {
-    while let Ok(stream) = streams.recv() {
-        // Some health checks only connect, and leave again.
-        if let Err(problem) = answer(stream, server)
-            && !matches!(problem.kind(), UnexpectedEof | ConnectionReset)
-        {
-            log::info!(target: "server", "closed a monitoring connection: {problem}");
+#[derive(Clone)]
+struct Worker {
+    server: Arc<ServerSlot>,
+    /// The requests for `/readyz` that all workers together have in progress.
+    readiness_checks: Arc<AtomicUsize>,
+}
+
+impl Worker {
+    /// Answers one connection after the other, until no more are accepted.
+    fn run(&self, streams: &channel::Receiver<Stream>) {
+        while let Ok(stream) = streams.recv() {
+            log_failure(self.serve(stream));
         }
+    }
+
+    fn serve(&self, mut stream: Stream) -> io::Result<()> {
+        stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
+        stream.set_write_timeout(Some(REQUEST_TIMEOUT))?;
+        let request = read_request(&mut stream)?;
+        if request.path != "/readyz" {
+            return answer(stream, &request, &self.server);
+        }
+
+        let worker = self.clone();
+        let check = move || {
+            log_failure(answer(stream, &request, &worker.server));
+            worker.readiness_checks.fetch_sub(1, Ordering::Relaxed);
+        };
+        if self.readiness_checks.fetch_add(1, Ordering::Relaxed) < MAX_READINESS_TASKS {
+            labrt::spawn_named("readiness", check);
+        } else {
+            check();
+        }
+        Ok(())
+    }
+}
+
+fn log_failure(result: io::Result<()>) {
+    // Some health checks only connect, and leave again.
+    if let Err(problem) = result
+        && !matches!(problem.kind(), UnexpectedEof | ConnectionReset)
+    {
+        log::info!(target: "server", "closed a monitoring connection: {problem}");
     }
 }
 
 /// Answers one request, and closes the connection.
-fn answer(mut stream: Stream, server: &ServerSlot) -> io::Result<()> {
-    stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
-    stream.set_write_timeout(Some(REQUEST_TIMEOUT))?;
-    let request = read_request(&mut stream)?;
-
-    let path = request.target.split('?').next().unwrap_or_default();
-    let (status, body) = render_page(path, server);
+fn answer(mut stream: Stream, request: &Request, server: &ServerSlot) -> io::Result<()> {
+    let (status, body) = render_page(&request.path, server);
     let length = body.len();
     let body = if request.is_head { "" } else { &body };
     let answer = format!(
@@ -125,8 +161,8 @@ fn answer(mut stream: Stream, server: &ServerSlot) -> io::Result<()> {
 /// What matters of an HTTP request. Every method but HEAD is treated as GET.
 struct Request {
     is_head: bool,
-    /// The path, and possibly a query.
-    target: String,
+    /// Without any query.
+    path: String,
 }
 
 /// Reads up to the end of a request's headers.
@@ -138,8 +174,9 @@ fn read_request(stream: &mut Stream) -> io::Result<Request> {
         let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
         let mut request = httparse::Request::new(&mut headers);
         if request.parse(&input).map_err(io::Error::other)?.is_complete() {
-            let target = request.path.unwrap_or_default().to_owned();
-            return Ok(Request { is_head: request.method == Some("HEAD"), target });
+            let target = request.path.unwrap_or_default();
+            let path = target.split('?').next().unwrap_or_default().to_owned();
+            return Ok(Request { is_head: request.method == Some("HEAD"), path });
         }
 
         let bytes = stream.read(&mut buffer)?;

@@ -32,7 +32,7 @@ pub(crate) struct MachineProgress {
     /// Weak, because the server owns the group that owns this.
     server: Weak<dyn Executing>,
     /// The last index for which a check has waited in vain. Until the machine gets there, checks
-    /// fail immediately, so that they do not occupy the tasks that also answer `/livez`.
+    /// fail immediately, so that they do not pile up during a long replay.
     overdue: AtomicU64,
 }
 

@@ -90,6 +90,29 @@ fn a_server_is_not_ready_while_it_replays_its_log() {
     });
 }
 
+/// Otherwise a supervisor would restart the server in the middle of each replay. Only a flood of
+/// checks, beyond their 32 tasks and the four workers, makes other requests wait.
+#[test]
+fn waiting_readiness_checks_do_not_delay_the_liveness_probe() {
+    simulate_once(PLAIN, |cluster| {
+        start_with_slow_log(cluster);
+        cluster.kill(1);
+        cluster.serve(1, &format!("--cluster {}", member_list(ALL)));
+        wait_for_page(1, "/metrics", "sum_apply_lag 1");
+
+        for (further_checks, is_prompt) in [(32, true), (4, false)] {
+            for _ in 0..further_checks {
+                labrt::spawn(|| http_get(1, "/readyz"));
+            }
+            labrt::sleep(Duration::from_millis(100));
+
+            let asked_at = labrt::now();
+            assert!(http_get(1, "/livez").contains("200 OK"));
+            assert_eq!(asked_at.elapsed() < SLOW_REQUEST_TIME, is_prompt);
+        }
+    });
+}
+
 /// For a moment after the election, no server knows that the log is committed.
 #[test]
 fn no_server_is_ready_before_the_replay_if_all_have_restarted() {
