@@ -29,7 +29,12 @@ fn every_shown_change_fits_the_code() {
 
     let mut checked = 0;
     for page in markdown_files(&workspace.join("docs")) {
-        let text = fs::read_to_string(&page).expect("a page is text");
+        let mut text = fs::read_to_string(&page).expect("a page is text");
+        if page.ends_with("services/upgrade.md") {
+            // That page goes on editing the tutorial's service.
+            text.insert_str(0, &fs::read_to_string(page.with_file_name("tutorial.md")).unwrap());
+        }
+
         let page = page.display();
         let mut edited_files = BTreeMap::new();
         for Hunk { file, old_text, new_text } in diff_blocks(&text).flat_map(parse_hunks) {
