@@ -69,3 +69,17 @@ fn a_slice_is_not_skipped_for_another_binary_at_the_same_path() {
     fs::write(&binary, "not a program").unwrap();
     assert_result(&sweep.output().unwrap(), ERROR, "cannot start");
 }
+
+#[test]
+#[cfg(unix)]
+fn the_lock_file_of_a_first_build_is_no_change_of_the_code() {
+    let project = tempfile::tempdir().unwrap();
+    let project = project.path();
+    fs::write(project.join("Cargo.toml"), "[workspace]\n").unwrap();
+
+    let binary = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stand-in/first-build");
+    let mut sweep = sweep_with(binary, &project.join("reports"), "1/2");
+    sweep.current_dir(project).env("PROJECT", project).env("TEST_PROGRAM", this_binary());
+    assert!(!is_skipped(&mut sweep));
+    assert!(is_skipped(&mut sweep));
+}
