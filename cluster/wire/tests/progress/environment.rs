@@ -131,7 +131,8 @@ impl Environment {
     }
 
     /// Expects only about half of the capacity in the two cases in which the manual does: with
-    /// costly requests, and with two bottlenecks. Nor does it measure during a new leader's backlog.
+    /// costly requests, and with two bottlenecks. Nor does it measure during a new leader's
+    /// backlog.
     pub(crate) fn allow_for_documented_limits(&mut self) {
         const MIN_SHARE_WITH_COSTLY_REQUESTS: f64 = 0.5;
         /// Two equally busy resources that take turns reach 0.5, around which measurements scatter.
