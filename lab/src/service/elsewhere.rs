@@ -150,6 +150,8 @@ labgob.opt-level = 3
 porcupine-core.opt-level = 1
 rsm.opt-level = 3
 tester.opt-level = 3
+# With unoptimised cryptography, TLS handshakes can time out on a busy machine.
+ring.opt-level = 3
 
 [profile.test.package]
 labgob.opt-level = 0
