@@ -40,6 +40,12 @@ fn the_results_of_release_0_1_13_are_read_completely() {
     assert_read_completely("33fbd0d");
 }
 
+/// These name their release by a checksum of its sources.
+#[test]
+fn the_results_of_release_0_1_14_are_read_completely() {
+    assert_read_completely("6f40489");
+}
+
 fn assert_read_completely(release: &str) {
     let course = Course::new();
     copy_results(release, &course);

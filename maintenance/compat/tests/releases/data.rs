@@ -232,6 +232,20 @@ fn reports_and_traces_can_be_read() {
     }
 }
 
+/// From 0.1.14 on, a report records the settings of its runs, and the reports that it merges.
+#[test]
+fn slices_of_a_sweep_merge_as_they_did() {
+    for kept in kept("slices") {
+        let merge = |names: &[&str]| {
+            succeeds(lab(&["merge"]).args(names.iter().map(|name| kept.join(name))))
+        };
+        for summary in [merge(&["1.json", "2.json"]), merge(&["merged.json"])] {
+            assert!(summary.contains("LAB_RULES=paper"), "{summary}");
+            assert!(summary.contains("PASS: 4 of 4 runs"), "{summary}");
+        }
+    }
+}
+
 /// The bug that failed is not in this release, so the same runs pass.
 #[test]
 fn old_failures_can_be_repeated() {
