@@ -47,11 +47,28 @@ fn decompress(mut rest: &[u8]) -> io::Result<Vec<u8>> {
             rest = skip_frame(rest).ok_or(ErrorKind::UnexpectedEof)?;
         } else {
             // If this is not a valid frame either, the decoder reports the error.
-            let mut frame = StreamingDecoder::new(&mut rest).map_err(Error::other)?;
-            frame.read_to_end(&mut text)?;
+            decompress_zstd_frame(&mut rest, &mut text)?;
         }
     }
     Ok(text)
+}
+
+/// Appends the content of one frame to `text`. The decoder leaves it to us to compare that content
+/// with the frame's checksum and size, both of which are optional.
+fn decompress_zstd_frame(rest: &mut &[u8], text: &mut Vec<u8>) -> io::Result<()> {
+    let mut frame = StreamingDecoder::new(rest).map_err(Error::other)?;
+    let size = frame.read_to_end(text)? as u64;
+
+    let decoder = &frame.decoder;
+    let checksum = decoder.get_checksum_from_data();
+    if checksum.is_some() && checksum != decoder.get_calculated_checksum() {
+        return Err(Error::new(ErrorKind::InvalidData, "a zstd frame has a wrong checksum"));
+    }
+    // A frame without a size reports 0.
+    if ![0, size].contains(&decoder.content_size()) {
+        return Err(Error::new(ErrorKind::InvalidData, "a zstd frame has a wrong size"));
+    }
+    Ok(())
 }
 
 /// Returns what follows a skippable frame, or `None` if the frame is cut short.

@@ -65,6 +65,29 @@ fn compressed_input_that_is_cut_off_or_has_trailing_bytes_is_an_error() {
 }
 
 #[test]
+fn compressed_input_with_a_flipped_bit_is_an_error_or_unchanged() {
+    let gzip = gzipped(AWKWARD_VALUE);
+    let zstd = zstd_compressed(AWKWARD_VALUE);
+    for intact in [[&gzip[..], &zstd, &gzip].concat(), [&zstd[..], &gzip, &zstd].concat()] {
+        for bit in 0..8 * intact.len() {
+            let mut damaged = intact.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            if let Ok(text) = unpacked(&damaged) {
+                assert_eq!(text, AWKWARD_VALUE.repeat(3), "bit {bit}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_zstd_frame_without_a_checksum_must_have_its_size() {
+    // The header gives the size, and one uncompressed block of two bytes follows.
+    let frame = |size| [0x28, 0xb5, 0x2f, 0xfd, 0x20, size, 0x11, 0, 0, b'o', b'k'];
+    assert_eq!(unpacked(&frame(2)).unwrap(), "ok");
+    assert!(unpacked(&frame(3)).is_err());
+}
+
+#[test]
 fn gzip_may_be_padded_with_zeros() {
     let padded = [gzipped(AWKWARD_VALUE), vec![0; 512]].concat();
     porcupine(&["check", &write_file("padded.jsonl", &padded)]).passes();
