@@ -5,10 +5,13 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{Cursor, Read};
+use std::io::{self, Cursor, Read};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
+use flate2::bufread::GzDecoder;
+
+use super::zip_directory;
 
 /// The maximum number of files in a submission, not counting `target` and `.git`.
 const MAX_ENTRIES: usize = 20_000;
@@ -31,6 +34,11 @@ const JUNK: [&str; 3] = [".DS_Store", "Thumbs.db", "desktop.ini"];
 /// The bits of a Unix mode that give the type of a file, and their value for a regular one.
 const FILE_TYPE_MASK: u32 = 0o170_000;
 const REGULAR_FILE: u32 = 0o100_000;
+
+const DAMAGED_ZIP: &str =
+    "is a damaged ZIP file, or not packed by the usual method, Deflate. Pack and send it again";
+const DAMAGED_TAR: &str = "is a damaged archive, or one of more than 16 GB. Pack the folder again, \
+                           without `target`, and send it";
 
 /// A file of a submission.
 pub struct Entry {
@@ -142,9 +150,9 @@ pub fn unpack(bytes: Vec<u8>) -> Result<Entries> {
     const TAR_MAGIC_RANGE: std::ops::Range<usize> = 257..262;
 
     if bytes.starts_with(b"PK") {
-        list_zip(bytes)
+        list_zip(&bytes)
     } else if bytes.starts_with(GZIP_MAGIC) {
-        list_tar(flate2::read::MultiGzDecoder::new(&bytes[..]))
+        list_gzipped_tar(&bytes)
     } else if bytes.get(TAR_MAGIC_RANGE) == Some(b"ustar") {
         list_tar(&bytes[..])
     } else if bytes.is_empty() {
@@ -191,7 +199,8 @@ fn load_content(
     }
 
     let mut bytes = Vec::new();
-    reader.take(limit.min(*bytes_left) + 1).read_to_end(&mut bytes)?;
+    let read = reader.take(limit.min(*bytes_left) + 1).read_to_end(&mut bytes);
+    read.with_context(|| format!("has a damaged file, {name}. Pack and send it again"))?;
     let Some(rest) = bytes_left.checked_sub(bytes.len() as u64) else {
         bail!("has more than {MAX_UNPACKED_BYTES} bytes. Leave out what is not part of the labs");
     };
@@ -199,45 +208,73 @@ fn load_content(
     Ok(if bytes.len() as u64 > limit { Content::Dropped } else { Content::Bytes(bytes) })
 }
 
-fn list_zip(bytes: Vec<u8>) -> Result<Entries> {
-    let damaged = "is a damaged ZIP file, or not packed by the usual method, Deflate. Pack and \
-                   send it again";
-    let mut archive = zip::ZipArchive::new(Cursor::new(bytes)).context(damaged)?;
+fn list_zip(bytes: &[u8]) -> Result<Entries> {
+    let mut archive = zip::ZipArchive::new(Cursor::new(bytes)).context(DAMAGED_ZIP)?;
+    ensure!(zip_directory::is_intact(bytes, &mut archive), DAMAGED_ZIP);
 
     let mut entries = Entries::new();
     let mut bytes_left = MAX_UNPACKED_BYTES;
     for number in 0..archive.len() {
         // Read only the metadata first, so that skipped files are never decompressed.
-        let file = archive.by_index_raw(number).context(damaged)?;
-        let Some(name) = clean_path(file.name()).filter(|_| !file.is_dir()) else { continue };
+        let file = archive.by_index_raw(number).context(DAMAGED_ZIP)?;
+        // The flag that marks a name as UTF-8 may be damaged, or not set at all.
+        let name = str::from_utf8(file.name_raw()).unwrap_or(file.name());
+        let Some(name) = clean_path(name).filter(|_| !file.is_dir()) else { continue };
         // Archives that were made on Windows have no file types.
-        let file_type = file.unix_mode().unwrap_or(0) & FILE_TYPE_MASK;
+        let is_regular = matches!(file.unix_mode().unwrap_or(0) & FILE_TYPE_MASK, 0 | REGULAR_FILE);
         let size = file.size();
         let is_encrypted = file.encrypted();
         drop(file);
 
-        let content = if !matches!(file_type, 0 | REGULAR_FILE) {
-            Content::Link
-        } else if is_encrypted {
+        if is_encrypted {
             bail!("is a ZIP file with a password. Pack it without one");
-        } else {
-            let mut file =
-                archive.by_index(number).with_context(|| format!("{damaged}: {name}"))?;
-            load_content(&mut file, &name, size, &mut bytes_left)?
-        };
+        }
+        let mut file =
+            archive.by_index(number).with_context(|| format!("{DAMAGED_ZIP}: {name}"))?;
+        let content = load_content(&mut file, &name, size, &mut bytes_left)?;
+
+        // No checksum covers the type of a file. A link holds one path, and not lines of text.
+        let has_lines = matches!(&content, Content::Bytes(bytes) if bytes.contains(&b'\n'));
+        let content = if is_regular || has_lines { content } else { Content::Link };
         add_entry(&mut entries, name, content, size)?;
     }
     Ok(entries)
 }
 
-fn list_tar(reader: impl Read) -> Result<Entries> {
-    let damaged = "is a damaged archive, or one of more than 16 GB. Pack the folder again, without \
-                   `target`, and send it";
+/// Lists a tar.gz. A tar archive marks its own end, so its reader stops before gzip's checksum.
+fn list_gzipped_tar(bytes: &[u8]) -> Result<Entries> {
+    let mut members = GzipMembers { current: GzDecoder::new(bytes) };
+    let entries = list_tar(&mut members)?;
 
+    // Read on to the checksum, but no further, because some programs pad the file after it.
+    let rest = io::copy(&mut members.current.take(MAX_TAR_BYTES), &mut io::sink());
+    ensure!(rest.context(DAMAGED_TAR)? < MAX_TAR_BYTES, DAMAGED_TAR);
+    Ok(entries)
+}
+
+/// Decompresses a gzip file, which is a series of *members* that each end with a checksum.
+struct GzipMembers<'a> {
+    current: GzDecoder<&'a [u8]>,
+}
+
+impl Read for GzipMembers<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let count = self.current.read(buffer)?;
+            let rest = *self.current.get_ref();
+            if count > 0 || buffer.is_empty() || rest.is_empty() {
+                return Ok(count);
+            }
+            self.current = GzDecoder::new(rest);
+        }
+    }
+}
+
+fn list_tar(reader: impl Read) -> Result<Entries> {
     let mut entries = Entries::new();
     let mut bytes_left = MAX_UNPACKED_BYTES;
-    for file in tar::Archive::new(reader.take(MAX_TAR_BYTES)).entries().context(damaged)? {
-        let mut file = file.context(damaged)?;
+    for file in tar::Archive::new(reader.take(MAX_TAR_BYTES)).entries().context(DAMAGED_TAR)? {
+        let mut file = file.context(DAMAGED_TAR)?;
         let kind = file.header().entry_type();
         // `git archive` records its commit in a global header, which looks like a file.
         if kind.is_dir() || kind.is_pax_global_extensions() {

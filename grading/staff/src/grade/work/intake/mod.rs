@@ -23,6 +23,7 @@ mod selection;
 #[cfg(test)]
 mod tests;
 mod text;
+mod zip_directory;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

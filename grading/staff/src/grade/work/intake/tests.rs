@@ -14,6 +14,7 @@ use lab::rules::Rule;
 use tempfile::{NamedTempFile, TempDir};
 use zip::write::SimpleFileOptions;
 
+use super::entries::{Content, Entries, unpack};
 use super::inventory::MAX_SEARCHED_ARCHIVES;
 use super::{MAX_FILE_BYTES, MAX_UNPACKED_BYTES, Submission, read};
 
@@ -235,6 +236,43 @@ fn truncated_uploads_are_refused() {
     let tar = tar_of(&[("a", &oversized_source())]);
     let within_first_file = 9000;
     assert_refused(&tar[..within_first_file], "damaged", "Pack the folder again");
+}
+
+/// Each archive is also read intact, because padding and members must not count as damage.
+#[test]
+fn an_archive_with_a_flipped_bit_is_refused_or_read_exactly() {
+    // The two names differ in one bit, so that one file can replace the other.
+    let files = [("é/raft/a.rs", RAFT), ("é/raft/c.rs", LOG)];
+    let tar = tar_of(&files);
+    let gzip = gzip_of(&tar);
+    let (first_file, rest) = tar.split_at(1024);
+    let archives = [
+        ("zip", zip_of(&files)),
+        ("padded gzip", [&gzip[..], &[0; 8]].concat()),
+        ("two gzip members", [gzip_of(first_file), gzip_of(rest)].concat()),
+        ("gzip", gzip),
+    ];
+
+    for (kind, archive) in archives {
+        assert!(has_exactly(&unpack(archive.clone()).unwrap(), &files), "{kind}");
+        for bit in 0..8 * archive.len() {
+            let mut damaged = archive.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            if let Ok(entries) = unpack(damaged) {
+                assert!(has_exactly(&entries, &files), "{kind}, bit {bit}");
+            }
+        }
+    }
+}
+
+/// A file that claims to be too large counts as exact, because the submission is refused for it.
+fn has_exactly(entries: &Entries, files: &[File]) -> bool {
+    let is_exact = |(name, content): &File| match entries.get(*name).map(|entry| &entry.content) {
+        Some(Content::Bytes(bytes)) => bytes == content,
+        Some(Content::Dropped) => true,
+        _ => false,
+    };
+    entries.len() == files.len() && files.iter().all(is_exact)
 }
 
 #[test]
