@@ -3,9 +3,14 @@
 //! A wrong time can cost a student points, so a text that could be read in two ways is not read at
 //! all. Time zones are fixed offsets, in minutes east of UTC.
 
+mod words;
+
+use std::ops::RangeInclusive;
+
 use serde::{Deserialize, Serialize};
 use time::{Date, Month, OffsetDateTime, Time, Weekday};
 use toml::value::{Datetime, Offset};
+use unicode_normalization::UnicodeNormalization as _;
 
 use crate::grade::students::names::fold;
 
@@ -24,6 +29,9 @@ const MONTHS: [&str; 12] = [
     "november novembre noviembre novembro",
     "december dezember decembre diciembre dicembre dezembro",
 ];
+
+/// The years that a text may name. Later ones belong to other calendars: 2026 is 2569 in Thailand.
+const YEARS: RangeInclusive<i32> = 1970..=2499;
 
 // Lengths of time, in seconds. A late day always has 24 hours.
 pub const MINUTE: u64 = 60;
@@ -60,12 +68,15 @@ impl Moment {
     /// `Friday, 9 October 2026, 11:59 PM`. Without a time zone, it is in `zone`, which is in
     /// minutes east of UTC. `None` for other forms, such as the ambiguous `9/10/2026`.
     pub fn parse(text: &str, zone: i64) -> Option<Moment> {
-        let lower = text.to_lowercase();
+        if words::has_ambiguous_capitals(text) {
+            return None;
+        }
+        let lower: String = text.to_lowercase().nfc().collect();
         let (date, time_and_zone) = split_before_hour(&lower)?;
         let (time, rest) = parse_time(time_and_zone)?;
         let zone = if rest.is_empty() { zone } else { parse_zone(rest)? };
 
-        let seconds = unix_seconds(parse_date(date)?, time, zone)?;
+        let seconds = unix_seconds(parse_date(date, time.hour())?, time, zone)?;
         Some(Moment { seconds, text: text.to_owned() })
     }
 }
@@ -74,34 +85,60 @@ impl Moment {
 fn split_before_hour(text: &str) -> Option<(&str, &str)> {
     let (date_and_hour, _) = text.split_once(':')?;
     let date = date_and_hour.trim_end_matches(|c: char| c.is_ascii_digit());
-    Some(text.split_at(date.len()))
+
+    // `2026-10-09-04:00` may be a date with a time zone, and without a time.
+    let may_be_zone = date.ends_with('-') && parse_zone(&text[date.len() - 1..]).is_some();
+    (!may_be_zone).then(|| text.split_at(date.len()))
 }
 
-/// Reads `friday, 9 october 2026`, `2026-10-09` or `09.10.2026`.
-fn parse_date(text: &str) -> Option<Date> {
-    let numbers: Vec<i32> = text
-        .split(|c: char| !c.is_ascii_digit())
-        .filter_map(|digits| digits.parse().ok())
-        .collect();
-    let named_month = text.rsplit(|c: char| !c.is_alphabetic()).find_map(parse_month);
+/// Reads `friday, 9 october 2026`, `2026-10-09` or `09.10.2026`, unless one of its words could
+/// change the meaning of the date or of the `hour` that follows it.
+fn parse_date(text: &str, hour: u8) -> Option<Date> {
+    let named_month = named_month(text, hour);
+    for word in words::split(text) {
+        // `de` is "of" before the name of a Spanish month, but AM in Hungarian.
+        let word = if word == "de" && named_month.is_none() { "am" } else { word };
+        let is_month = named_month.is_some() && parse_month(word) == named_month;
+        if !is_month && !words::can_skip(word, hour) {
+            return None;
+        }
+    }
 
+    let numbers = text.split(|c: char| !c.is_ascii_digit()).filter(|digits| !digits.is_empty());
+    let numbers: Vec<i32> = numbers.map(|digits| digits.parse().ok()).collect::<Option<_>>()?;
     match (&numbers[..], named_month) {
-        (&[day, year @ 1970..=9999], Some(month)) | (&[year @ 1970..=9999, month, day], None) => {
+        (&[day, year], Some(month)) | (&[year, month, day], None) if YEARS.contains(&year) => {
             calendar_date(year, month, day)
         }
-        (&[day, month, year @ 1970..=9999], None) if text.contains('.') => {
+        (&[day, month, year], None) if YEARS.contains(&year) && is_day_first(text, day, month) => {
             calendar_date(year, month, day)
         }
         _ => None,
     }
 }
 
+/// The month that a date names. A word such as `mar`, which is also Tuesday in several languages,
+/// counts only if there is no other.
+fn named_month(text: &str, hour: u8) -> Option<i32> {
+    let clear_words = words::split(text).filter(|word| !words::can_skip(word, hour));
+    clear_words.chain(words::split(text)).find_map(parse_month)
+}
+
+/// Whether a numeric date that ends with its year begins with its `day`. A dot after that number
+/// shows it. Another dot, as in `fri. 10/9/2026`, counts only if the order is not in doubt.
+fn is_day_first(text: &str, day: i32, month: i32) -> bool {
+    let from_day = text.trim_start_matches(|c: char| !c.is_ascii_digit());
+    let after_day = from_day.trim_start_matches(|c: char| c.is_ascii_digit());
+    after_day.trim_start().starts_with('.') || (text.contains('.') && (day > 12 || day == month))
+}
+
 /// The month, from 1, that a word names or abbreviates. A word that merely begins like a month does
 /// not count: `mardi` means Tuesday.
 fn parse_month(word: &str) -> Option<i32> {
     const SHORTEST_ABBREVIATION: usize = 3;
+    let is_only_letters = word.chars().all(char::is_alphabetic);
     let word = fold(word);
-    if word.len() < SHORTEST_ABBREVIATION {
+    if !is_only_letters || word.len() < SHORTEST_ABBREVIATION {
         return None;
     }
 
@@ -125,8 +162,13 @@ fn parse_time(text: &str) -> Option<(Time, &str)> {
     let mut rest = rest.trim().trim_end_matches("uhr");
     for (half, hours) in [("am", 0), ("pm", 12)] {
         if let Some(after) = rest.strip_prefix(half) {
+            // `23:59 pm` is clear, but `23:59 am` contradicts itself.
+            if hour > 12 && hour % 12 + hours != hour {
+                return None;
+            }
             hour = hour % 12 + hours;
             rest = after.trim();
+            break;
         }
     }
     Some((time_of_day(hour, minute, second)?, rest))
@@ -138,11 +180,12 @@ fn parse_zone(text: &str) -> Option<i64> {
         return Some(0);
     }
     let offset = text.replace(':', "");
-    if offset.len() != "+hhmm".len() {
+    if offset.len() != "+hhmm".len() || !offset.starts_with(['+', '-']) {
         return None;
     }
     let hhmm: i64 = offset.parse().ok()?;
-    Some(hhmm / 100 * 60 + hhmm % 100)
+    let (hours, minutes) = (hhmm / 100, hhmm % 100);
+    (hours.abs() <= 14 && minutes % 15 == 0 && minutes.abs() < 60).then_some(hours * 60 + minutes)
 }
 
 /// Whether daylight saving time ends somewhere between two times, in seconds since 1970. It does on
@@ -186,7 +229,7 @@ fn calendar_date(year: i32, month: i32, day: i32) -> Option<Date> {
 
 /// A leap second counts as the second before it.
 fn time_of_day(hour: u8, minute: u8, second: u8) -> Option<Time> {
-    Time::from_hms(hour, minute, second.min(59)).ok()
+    Time::from_hms(hour, minute, if second == 60 { 59 } else { second }).ok()
 }
 
 /// The seconds since 1970 of a local time in `zone`.
@@ -232,6 +275,65 @@ mod tests {
         assert_eq!(seconds("tiistai, 3. marraskuuta 2026, 9:00"), None, "November in Finnish");
         for text in ["9/10/2026 23:59", "2026-10-09", "2026-02-30 1:00", "2026-10-09 1:00 PST", ":"]
         {
+            assert_eq!(seconds(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn words_that_make_no_difference_are_skipped() {
+        for text in [
+            "2026年10月9日星期五 23:59",
+            "2026年 10月 9日(金曜日) 23:59",
+            "2026. 10. 9. (금) 오후 23:59",
+            "pt., 9.10.2026, godz. 23:59",
+            "perjantai 9.10.2026 klo 23:59",
+            "пятница, 09.10.2026 г., 23:59",
+            "am 9. Oktober 2026 um 23:59",
+            "October 9th, 2026 at 23:59 PM",
+            "2026-10-09-23:59",
+        ] {
+            assert_eq!(seconds(text), Some(DEADLINE), "{text}");
+        }
+
+        for (text, plain) in [
+            ("2026-10-10 오전 11:30", "2026-10-10 11:30"),
+            ("2026/10/10 下午12:30", "2026-10-10 12:30"),
+            ("10 de octubre de 2026, 12:30", "2026-10-10 12:30"),
+            ("6 oct 2026 (mar) 9:00", "2026-10-06 9:00"),
+            ("mar, 3 mar 2026, 9:00", "2026-03-03 9:00"),
+            ("vie., 16/10/2026 9:00", "2026-10-16 9:00"),
+        ] {
+            assert_eq!(seconds(text), Some(seconds(plain).unwrap()), "{text}");
+        }
+    }
+
+    #[test]
+    fn no_word_or_sign_is_skipped_that_could_change_the_meaning() {
+        for text in [
+            // Parts of the day.
+            "2026-10-10 오전 12:30",
+            "2026/10/10 下午 11:30",
+            "2026年10月10日晚上12:30",
+            "2026. 10. 10. de. 12:30",
+            "10.10.2026 gece 11:30",
+            "PM 2026-10-10 11:30",
+            "2026-10-10 p. m. 11:30",
+            "evening of 10 October 2026, 11:30",
+            "2026-10-10 23:30 AM",
+            // Time zones.
+            "UTC 2026-10-10 23:30",
+            "2026-10-10 PT 23:30",
+            "2026年10月10日 协调世界时 23:30",
+            "2026-10-10+05:30",
+            "2026-10-10 -04:00",
+            "2026-10-10 23:30 12345",
+            // Other dates.
+            "2569-10-10 23:30",
+            "mar., 6 ian. 2026, 23:30",
+            "9 October November 2026 23:30",
+            "Fri. 10/9/2026 23:30",
+            "< 2026-10-10 23:30",
+        ] {
             assert_eq!(seconds(text), None, "{text}");
         }
     }
