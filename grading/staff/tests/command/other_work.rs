@@ -2,7 +2,7 @@
 //!
 //! Assignment A is due on 15 January 2040, and each late day costs 10 %.
 
-use crate::course::Course;
+use crate::course::{Course, shipped_grade_file};
 use crate::environment::has_git;
 use crate::office::Office;
 use crate::outdated::{RESULTS, grade, office};
@@ -60,6 +60,58 @@ fn an_undone_correction_is_listed_until_the_staff_has_seen_it() {
     // That has settled nothing about further work.
     send(&office, "canvas", "50");
     assert_entries(&office, KIM, &["50.00, but other work has scored 60.00"]);
+}
+
+/// Checks the points of the work for which Kim is listed because it exceeds a `set`.
+#[track_caller]
+fn assert_hidden_scores(office: &Office, expected: &[&str]) {
+    let paragraph = office.paragraph(RESULTS, KIM);
+    let entries = paragraph.split("points, but work has scored ").skip(1);
+    let scores = entries.filter_map(|entry| entry.split(' ').next());
+    assert_eq!(Vec::from_iter(scores), expected, "{paragraph}");
+}
+
+#[test]
+fn work_that_scores_more_than_an_earlier_set_is_listed() {
+    let office = office("");
+    send(&office, "canvas", "broken");
+    let set = "kim_1,,80,graded by reading";
+    adjust(&office, set);
+    send(&office, "canvas", "70");
+    assert_hidden_scores(&office, &[]);
+
+    send(&office, "canvas", "100");
+    assert_hidden_scores(&office, &["100.00"]);
+    let paragraph = office.paragraph(RESULTS, KIM);
+
+    // Another reason is no decision about the new work, but the suggested line or other points are.
+    adjust(&office, "kim_1,,80,graded by eye");
+    assert_hidden_scores(&office, &["100.00"]);
+    adjust(&office, &format!("{set}\n{}", paragraph.lines().last().unwrap()));
+    assert_hidden_scores(&office, &[]);
+    adjust(&office, "kim_1,,90,resent after the deadline");
+    assert_hidden_scores(&office, &[]);
+}
+
+#[test]
+fn a_first_upload_after_a_set_is_listed() {
+    let office = office("");
+    office.files.write("results/A/by-hand.csv", "name,add,set,reason\nkim_1,,40,was ill\n");
+    send(&office, "canvas", "95");
+    assert_hidden_scores(&office, &["95.00"]);
+}
+
+#[test]
+fn a_set_that_follows_the_grade_is_not_listed_even_after_regrading() {
+    let office = office("");
+    send(&office, "canvas", "60");
+    send(&office, "canvas", "95");
+    adjust(&office, "kim_1,,0,copied");
+    assert_hidden_scores(&office, &[]);
+
+    grade(&office, "A", "canvas/*");
+    assert!(office.files.path("results/A/kim_1/runs/3").exists());
+    assert_hidden_scores(&office, &[]);
 }
 
 #[test]
@@ -122,7 +174,7 @@ fn a_failed_commit_is_listed_if_it_is_newer_and_could_have_won() {
 #[test]
 fn losing_points_with_an_own_version_of_a_solved_lab_is_listed() {
     let course = Course::new();
-    course.write("grade.toml", include_str!("../../../kvraft.toml"));
+    course.write("grade.toml", shipped_grade_file("kvraft.toml"));
     let solved = include_str!("../../../../solutions/raft/src/raft.rs").replace("    ", "\t");
     let students = [
         ("full", "raft/src/raft.rs", "// mine", 100.0),

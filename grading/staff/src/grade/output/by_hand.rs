@@ -9,15 +9,20 @@
 //!   eve,,80,oral exam
 //! ```
 
+use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 
 use crate::grade::sheet::{self, Sheet};
 use crate::grade::students::names::fold;
+use crate::grade::work::intake::digest;
 
 pub const FILE: &str = "by-hand.csv";
 pub const HEADER: &str = "name,add,set,reason\n";
+
+/// The file in a grading's folder with the [`Set::id`] of each `set` that preceded the grading.
+const EARLIER_SETS: &str = ".earlier-sets";
 
 /// A line of the file.
 #[derive(Clone, Debug)]
@@ -29,6 +34,41 @@ pub struct Change {
     /// Further points; may be negative. Late days do not lower them.
     add: f64,
     reason: String,
+}
+
+/// A line that replaces the grader's points.
+#[derive(Clone)]
+pub struct Set {
+    pub line: usize,
+    pub points: f64,
+    /// A hash of the name and the points, so it survives edits of the reason and of other lines.
+    pub id: String,
+}
+
+impl Change {
+    fn as_set(&self) -> Option<Set> {
+        let points = self.set?;
+        let id = digest([(fold(&self.name).as_str(), points.to_string().as_str())]);
+        Some(Set { line: self.line, points, id })
+    }
+}
+
+/// Records in the folder of a `grading` that begins now which lines with `set` there are.
+pub fn save_earlier_sets(results: &Path, grading: &Path) -> Result<()> {
+    // Somebody may be editing the file. Writing the tables reports a malformed line.
+    let changes = read(results).unwrap_or_default();
+    let ids: Vec<String> = changes.iter().filter_map(Change::as_set).map(|set| set.id).collect();
+    if ids.is_empty() {
+        return Ok(());
+    }
+    let path = grading.join(EARLIER_SETS);
+    fs::write(&path, ids.join("\n")).with_context(|| path.display().to_string())
+}
+
+/// The ids that [`save_earlier_sets`] has recorded for a grading, if any.
+pub fn read_earlier_sets(grading: &Path) -> Vec<String> {
+    let text = fs::read_to_string(grading.join(EARLIER_SETS)).unwrap_or_default();
+    text.lines().map(str::to_owned).collect()
 }
 
 /// Reads the file in a folder of results, if there is one.
@@ -94,17 +134,21 @@ pub struct Adjusted {
     pub points: Option<f64>,
     /// A sentence for each change; empty if there is none.
     pub explanation: String,
+    /// The `set` that counts.
+    pub set: Option<Set>,
 }
 
 /// Applies a student's changes: the last `set`, and then every `add`. `points` is `None` without a
 /// grade; only `set` gives one then.
 pub fn apply(changes: &[&Change], points: Option<f64>) -> Adjusted {
-    let base = changes.iter().rev().find_map(|change| change.set).or(points);
+    let set = changes.iter().rev().find_map(|change| change.as_set());
+    let base = set.as_ref().map(|set| set.points).or(points);
     let added: f64 = changes.iter().map(|change| change.add).sum();
 
     let has_grade = base.is_some();
     let sentences: Vec<String> = changes.iter().map(|change| explain(change, has_grade)).collect();
-    Adjusted { points: base.map(|base| (base + added).max(0.0)), explanation: sentences.join(". ") }
+    let points = base.map(|base| (base + added).max(0.0));
+    Adjusted { points, explanation: sentences.join(". "), set }
 }
 
 /// The sentence that tells the student about a change.

@@ -7,6 +7,9 @@
 //! * has scored higher, or
 //! * is newer, could have scored higher, and got no grade.
 //!
+//! A student is also listed if any work has scored more than a `set` that was entered before it,
+//! because the staff did not know that score when they chose the points.
+//!
 //! Each piece of work bears the penalty that the term file gives it now, so work that loses only by
 //! being late is not listed. The rule changes no grade. The staff settles an entry by naming the
 //! work's hash in `by-hand.csv`, which leaves the rule in force for any further work.
@@ -16,6 +19,7 @@ use std::collections::BTreeMap;
 use super::{Lists, ROUNDING, Row};
 use crate::grade::lateness::due::Due;
 use crate::grade::lateness::{arrival, penalty};
+use crate::grade::output::by_hand::Set;
 use crate::grade::output::report::Status;
 use crate::grade::output::results::{Counted, Work};
 
@@ -24,6 +28,8 @@ pub(super) struct OtherWork<'a> {
     pub work: &'a Work,
     /// Its points after the late penalty. Without a grade, the most that it could have got.
     pub points: f64,
+    /// The `set` that it exceeds, if it is listed for that reason.
+    pub hidden_by: Option<Set>,
 }
 
 impl Lists<'_> {
@@ -33,17 +39,22 @@ impl Lists<'_> {
         row: &Row<'a>,
         dues: &BTreeMap<String, Due>,
     ) -> Vec<OtherWork<'a>> {
-        let Some(points_to_beat) = row.points_if_not_full() else { return Vec::new() };
         let Some(counted) = row.counted else { return Vec::new() };
         let due = dues.get(&row.member.graded_as);
 
         let mut listed = Vec::new();
         for work in &counted.known_work {
-            if competes(work, counted) && !row.is_settled(&work.hash) {
-                let points = self.best_case(work, counted.report.max_points, due);
-                if points > points_to_beat + ROUNDING {
-                    listed.push(OtherWork { work, points });
-                }
+            let grade_to_beat = row.points_if_not_full().filter(|_| competes(work, counted));
+            let earlier_set = row.adjusted.set.as_ref().filter(|set| follows(work, set, counted));
+            if row.is_settled(&work.hash) || (grade_to_beat.is_none() && earlier_set.is_none()) {
+                continue;
+            }
+
+            let points = self.best_case(work, counted.report.max_points, due);
+            if grade_to_beat.is_some_and(|grade| points > grade + ROUNDING) {
+                listed.push(OtherWork { work, points, hidden_by: None });
+            } else if earlier_set.is_some_and(|set| points > set.points + ROUNDING) {
+                listed.push(OtherWork { work, points, hidden_by: earlier_set.cloned() });
             }
         }
         listed
@@ -73,6 +84,13 @@ fn competes(work: &Work, counted: &Counted) -> bool {
     // If the newest grading has failed, the student's entry begins with that anyway.
     let is_listed_already = work.hash == Work::hash_of(counted.newest_report());
     work.report.status == Status::Graded || (is_newer(work, counted) && !is_listed_already)
+}
+
+/// Whether `work` is for the same assignment, and got its grade after `set` was entered.
+fn follows(work: &Work, set: &Set, counted: &Counted) -> bool {
+    work.report.status == Status::Graded
+        && work.report.title == counted.report.title
+        && work.earlier_sets.contains(&set.id)
 }
 
 /// Unless their times tell, the work that the grader saw first is the older one. Grading an old

@@ -330,8 +330,18 @@ fn describe_other_work(row: &Row, others: &[OtherWork], results: &Path) -> Vec<S
     let grade = format!("The grade is {}", sheet::decimal(row.adjusted.points));
 
     let mut lines = Vec::new();
-    for OtherWork { work: Work { folder, report, .. }, points } in others {
+    for OtherWork { work: Work { folder, report, .. }, points, hidden_by } in others {
         let place = format!("{} (see {name}/{folder})", report.state);
+        if let Some(set) = hidden_by {
+            lines.push(format!(
+                "  Line {} of {} sets {:.2} points, but work has scored {points:.2} since: {place}. \
+                 Remove that line if it was meant for earlier work.",
+                set.line,
+                by_hand::FILE,
+                set.points
+            ));
+            continue;
+        }
         if report.status == Status::Graded {
             lines.push(format!("  {grade}, but other work has scored {points:.2}: {place}."));
             continue;
@@ -345,9 +355,14 @@ fn describe_other_work(row: &Row, others: &[OtherWork], results: &Path) -> Vec<S
     }
 
     let hashes: Vec<&str> = others.iter().map(|other| other.work.hash.as_str()).collect();
+    let is_only_hidden = others.iter().all(|other| other.hidden_by.is_some());
+    let advice = if is_only_hidden {
+        "To keep the grade,"
+    } else {
+        "To settle this, grade the work that should count, or"
+    };
     lines.push(format!(
-        "  To settle this, grade the work that should count, or add this line to {}, with any \
-         further points in place of the 0:",
+        "  {advice} add this line to {}, with any further points in place of the 0:",
         by_hand::FILE
     ));
     lines.push(format!("    {name},0,,we have also seen your files {}", hashes.join(" and ")));

@@ -15,7 +15,7 @@ use crate::grade::lateness::arrival::Arrival;
 use crate::grade::lateness::calendar::Moment;
 use crate::grade::lateness::due::Due;
 use crate::grade::lateness::{penalty, versions};
-use crate::grade::output::by_hand::Adjusted;
+use crate::grade::output::by_hand::{self, Adjusted};
 use crate::grade::output::notes::CHANGED_BY_TERM;
 use crate::grade::output::report::{Report, Standing, Status};
 
@@ -62,7 +62,8 @@ impl Counted {
         let mut known_work = Vec::new();
         for Grading { number, folder, .. } in gradings {
             let Some(report) = read_report::<Report>(&folder)? else { continue };
-            Work::add_grading(&mut known_work, number, &report);
+            let earlier_sets = by_hand::read_earlier_sets(&folder);
+            Work::add_grading(&mut known_work, number, &report, &earlier_sets);
             match &mut counted {
                 Some(earlier) if earlier.outranks(&report) => earlier.record_later(number, report),
                 _ => counted = Some(Counted::new(report, number, folder)),

@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 
-use super::by_hand::Adjusted;
+use super::by_hand::{self, Adjusted};
 use super::report::{Report, Status};
 use crate::grade::lateness::arrival::Arrival;
 use crate::grade::lateness::due::Due;
@@ -131,6 +131,7 @@ impl Results {
         let number = grading_numbers(&student_folder).last().map_or(1, |last| last + 1);
         let folder = grading_folder(&student_folder, number);
         fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
+        by_hand::save_earlier_sets(&self.folder, &folder)?;
         Ok(folder)
     }
 

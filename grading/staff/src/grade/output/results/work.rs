@@ -17,6 +17,8 @@ pub struct Work {
     pub folder: String,
     /// Only the fields that give its points before the late penalty, and determine that penalty.
     pub report: Report,
+    /// The ids of the `set`s in `by-hand.csv` that were entered before it first scored this much.
+    pub earlier_sets: Vec<String>,
 }
 
 impl Work {
@@ -29,11 +31,19 @@ impl Work {
     }
 
     /// Adds the work of the grading with this number, which is newer than all in `known`.
-    pub(super) fn add_grading(known: &mut Vec<Work>, number: u64, grading: &Report) {
+    pub(super) fn add_grading(
+        known: &mut Vec<Work>,
+        number: u64,
+        grading: &Report,
+        earlier_sets: &[String],
+    ) {
+        let mut add = |hash, folder, report| {
+            let earlier_sets = earlier_sets.to_vec();
+            Work { hash, first_grading: number, folder, report, earlier_sets }.add_to(known);
+        };
+
         if grading.versions.is_empty() {
-            let hash = Work::hash_of(grading);
-            let folder = format!("runs/{number}");
-            Work { hash, first_grading: number, folder, report: outline(grading) }.add_to(known);
+            add(Work::hash_of(grading), format!("runs/{number}"), outline(grading));
         }
 
         for version in &grading.versions {
@@ -44,15 +54,16 @@ impl Work {
                 points_before_late: Some(version.earned),
                 ..outline(grading)
             };
-            let hash = version.digest.clone();
-            let folder = version.folder.clone();
-            Work { hash, first_grading: number, folder, report }.add_to(known);
+            add(version.digest.clone(), version.folder.clone(), report);
         }
     }
 
-    fn add_to(self, known: &mut Vec<Work>) {
+    fn add_to(mut self, known: &mut Vec<Work>) {
         let is_same = |old: &Work| old.hash == self.hash && old.report.title == self.report.title;
         let Some(old) = known.iter_mut().find(|old| is_same(old)) else { return known.push(self) };
+        if old.report.status == Status::Graded && self.report.earned() <= old.report.earned() {
+            self.earlier_sets.clone_from(&old.earlier_sets);
+        }
         if self.report.status == Status::Graded || old.report.status != Status::Graded {
             *old = Work { first_grading: old.first_grading, ..self };
         }
