@@ -4,6 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use lab::parts::PARTS;
 
+use crate::course::Course;
+use crate::environment::isolated;
+use crate::office::entries;
+
 /// The direct dependencies of each package in `Cargo.lock`.
 fn locked_dependencies() -> BTreeMap<String, BTreeSet<String>> {
     let lock = include_str!("../../../../Cargo.lock").parse::<toml::Table>().unwrap();
@@ -56,4 +60,43 @@ fn the_tests_of_the_lock_and_no_others_count_for_it() {
             assert_eq!(is_selected, source.contains("Lock::"), "{name}: {function}");
         }
     }
+}
+
+/// A file that a source includes counts as code, so an edit of it would be another release.
+#[test]
+fn no_source_includes_a_grade_file() {
+    let root = handout::root().unwrap().canonicalize().unwrap();
+    for name in handout::tracked(&root).unwrap().into_iter().filter(|name| name.ends_with(".rs")) {
+        let path = root.join(&name);
+        let source = std::fs::read_to_string(&path).unwrap();
+        let macros = source.split("include_str!(").chain(source.split("include_bytes!("));
+        for included in macros.filter_map(|rest| rest.trim_start().strip_prefix('"')) {
+            let included = included.split('"').next().unwrap();
+            let Ok(file) = path.with_file_name(included).canonicalize() else { continue };
+            assert_ne!(file.parent(), Some(&*root.join("grading")), "{name} includes {included}");
+        }
+    }
+}
+
+/// Runs the commands of "Grade on GitHub" on a copy of our workflows.
+#[test]
+fn a_private_copy_for_grading_has_no_other_workflow() {
+    let root = handout::root().unwrap();
+    let read = |name: &str| std::fs::read_to_string(root.join(name)).unwrap();
+    let copy = Course::new();
+    for name in handout::tracked(&root).unwrap() {
+        if name.starts_with(".github/") || name.starts_with("grading/github/") {
+            copy.write(&name, read(&name));
+        }
+    }
+
+    let manual = read("docs/teaching/grading.md");
+    let (_, section) = manual.split_once("## Grade on GitHub").unwrap();
+    for line in section.lines().filter_map(|line| line.strip_prefix("$ ")) {
+        let status = isolated("sh").args(["-c", line]).current_dir(copy.path("")).status();
+        assert!(status.unwrap().success(), "{line}");
+    }
+
+    let workflows = entries(&copy.path(".github/workflows"));
+    assert_eq!(workflows, [copy.path(".github/workflows/grade.yml")]);
 }

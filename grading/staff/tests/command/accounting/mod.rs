@@ -11,28 +11,43 @@ mod random_uploads;
 use std::collections::BTreeMap;
 use std::io::{Cursor, Write as _};
 
-use crate::course::{Course, LAB_2_FILES};
+use crate::course::{Course, LAB_2_FILES, shipped_grade_file};
 
 /// Contents by path.
 type Files = BTreeMap<String, Vec<u8>>;
 
 /// An assignment, with the files in which its guide tells students to write.
 struct Lab {
-    grade_file: &'static str,
+    grade_file: GradeFile,
     files: &'static [&'static str],
 }
 
-const LAB_2: Lab = Lab { grade_file: include_str!("../../../../kvsrv.toml"), files: &LAB_2_FILES };
+enum GradeFile {
+    /// The name of a file in `grading/`.
+    Shipped(&'static str),
+    Text(&'static str),
+}
+
+impl GradeFile {
+    fn text(&self) -> String {
+        match self {
+            GradeFile::Shipped(name) => shipped_grade_file(name),
+            GradeFile::Text(text) => (*text).to_owned(),
+        }
+    }
+}
+
+const LAB_2: Lab = Lab { grade_file: GradeFile::Shipped("kvsrv.toml"), files: &LAB_2_FILES };
 
 const SHIPPED_LABS: [Lab; 6] = [
     Lab {
-        grade_file: include_str!("../../../../mapreduce.toml"),
+        grade_file: GradeFile::Shipped("mapreduce.toml"),
         files: &["mapreduce/src/coordinator.rs", "mapreduce/src/rpc.rs", "mapreduce/src/worker.rs"],
     },
     LAB_2,
-    Lab { grade_file: include_str!("../../../../raft.toml"), files: &["raft/src/raft.rs"] },
+    Lab { grade_file: GradeFile::Shipped("raft.toml"), files: &["raft/src/raft.rs"] },
     Lab {
-        grade_file: include_str!("../../../../kvraft.toml"),
+        grade_file: GradeFile::Shipped("kvraft.toml"),
         files: &[
             "kvraft/src/versioned/clerk.rs",
             "kvraft/src/versioned/machine.rs",
@@ -41,7 +56,7 @@ const SHIPPED_LABS: [Lab; 6] = [
         ],
     },
     Lab {
-        grade_file: include_str!("../../../../shardkv.toml"),
+        grade_file: GradeFile::Shipped("shardkv.toml"),
         files: &[
             "shardkv/src/clerk.rs",
             "shardkv/src/controller.rs",
@@ -50,7 +65,7 @@ const SHIPPED_LABS: [Lab; 6] = [
         ],
     },
     Lab {
-        grade_file: include_str!("../../../../kvraft-append.toml"),
+        grade_file: GradeFile::Shipped("kvraft-append.toml"),
         files: &[
             "kvraft/src/append/clerk.rs",
             "kvraft/src/append/machine.rs",
@@ -63,7 +78,7 @@ const SHIPPED_LABS: [Lab; 6] = [
 impl Lab {
     /// A course with this grade file, under the title that the term file expects.
     fn course(&self) -> Course {
-        let settings = self.grade_file.replace("title = ", "# ");
+        let settings = self.grade_file.text().replace("title = ", "# ");
         let course = Course::new();
         course.write("grade.toml", format!("title = 'Lab 2: Server'\n{settings}"));
         course

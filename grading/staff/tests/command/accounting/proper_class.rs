@@ -2,7 +2,9 @@
 
 use handout::{Asked, Plan, Track};
 
-use super::{Files, LAB_2, Lab, SHIPPED_LABS, add_to_export, tar_of, write_files, zip_of};
+use super::{
+    Files, GradeFile, LAB_2, Lab, SHIPPED_LABS, add_to_export, tar_of, write_files, zip_of,
+};
 use crate::course::Course;
 use crate::environment::has_git;
 use crate::repository::History;
@@ -13,7 +15,9 @@ const WAYS_TO_SUBMIT: u64 = 7;
 /// Assignments that leave some stubs of their folders for later.
 const PARTIAL_LABS: [Lab; 3] = [
     Lab {
-        grade_file: "track = 'rules'\nlabs = '3'\nitem = [{ tests = '3a', points = 1 }]",
+        grade_file: GradeFile::Text(
+            "track = 'rules'\nlabs = '3'\nitem = [{ tests = '3a', points = 1 }]",
+        ),
         files: &[
             "raft/core/src/consensus/candidate.rs",
             "raft/core/src/consensus/follower.rs",
@@ -23,7 +27,9 @@ const PARTIAL_LABS: [Lab; 3] = [
         ],
     },
     Lab {
-        grade_file: "labs = '4,kv3'\nsolved = '2-4a'\nitem = [{ tests = '4b', points = 1 }]",
+        grade_file: GradeFile::Text(
+            "labs = '4,kv3'\nsolved = '2-4a'\nitem = [{ tests = '4b', points = 1 }]",
+        ),
         files: &[
             "kvraft/src/versioned/clerk.rs",
             "kvraft/src/versioned/machine.rs",
@@ -31,7 +37,9 @@ const PARTIAL_LABS: [Lab; 3] = [
         ],
     },
     Lab {
-        grade_file: "labs = '4c'\nsolved = '2-4b'\nitem = [{ tests = '4c', points = 1 }]",
+        grade_file: GradeFile::Text(
+            "labs = '4c'\nsolved = '2-4b'\nitem = [{ tests = '4c', points = 1 }]",
+        ),
         files: &["rsm/src/compaction.rs", "rsm/src/reader.rs"],
     },
 ];
@@ -58,7 +66,7 @@ fn a_proper_class_of_200_is_not_listed_in_any_assignment() {
     let course_track = handout_of_all_labs(Track::Course);
     let rules_track = handout_of_all_labs(Track::Rules);
     for lab in SHIPPED_LABS.iter().chain(&PARTIAL_LABS) {
-        let is_rules_track = lab.grade_file.starts_with("track = 'rules'");
+        let is_rules_track = lab.grade_file.text().starts_with("track = 'rules'");
         assert_class_is_not_listed(
             lab,
             if is_rules_track { &rules_track } else { &course_track },
