@@ -25,14 +25,13 @@ pub(crate) fn exit_at_panics(entry_in_progress: fn() -> Option<raft::Index>) {
             return;
         }
 
-        // Printing the panic blocks if nobody reads standard error, so exit from another thread
-        // too.
+        // Writing blocks if nobody reads standard error, so exit from another thread too.
         let _ = std::thread::Builder::new().spawn(|| {
             labrt::sleep(OUTPUT_TIMEOUT);
             std::process::exit(1);
         });
-        print_panic(panic);
 
+        // The cause comes first, because printing a backtrace can outlast that timer.
         let cause = match entry_in_progress() {
             Some(index) => format!(
                 "it panicked while executing entry {index}. The data is intact: correct the state \
@@ -42,6 +41,8 @@ pub(crate) fn exit_at_panics(entry_in_progress: fn() -> Option<raft::Index>) {
         };
         log::error!(target: "server", "this server exits because {cause}");
         logs::flush(OUTPUT_TIMEOUT);
+
+        print_panic(panic);
         std::process::exit(1);
     }));
 }
