@@ -286,12 +286,6 @@ pub fn valid_for(tls: &Tls) -> Duration {
     tls.valid_for(unix_time())
 }
 
-/// When others will begin to reject this certificate, as a time since 1970.
-pub(crate) fn expires(tls: &Tls) -> Duration {
-    let now = unix_time();
-    now + tls.valid_for(now)
-}
-
 /// Why others would reject this certificate now.
 pub(crate) fn problem(tls: &Tls) -> Option<String> {
     tls.problem(unix_time())
@@ -450,6 +444,24 @@ mod tests {
         create(dir, &"1=a:1,2=b:1".parse().unwrap(), 1).unwrap();
         for name in ["server-1", "server-2"] {
             assert_eq!(problem(&load(dir, name).unwrap()), None, "{name}");
+        }
+    }
+
+    /// Seen from a certificate of 1975 or of 2090, this machine's clock is decades off.
+    #[test]
+    fn the_expiry_of_a_certificate_does_not_depend_on_the_clock() {
+        for years_since_1970 in [5, 120] {
+            let dir = tempfile::tempdir().unwrap();
+            let issued = DAY * 365 * years_since_1970;
+            let authority =
+                Authority::open_or_create(dir.path(), Validity { now: issued, days: 9 });
+            authority.unwrap().certify("client", &[]).unwrap();
+
+            // A certificate is still valid in the second that it names.
+            let tls = load(dir.path(), "client").unwrap();
+            let lifetime = 9 * DAY + Duration::from_secs(1);
+            assert_eq!(tls.expires(), issued + lifetime);
+            assert_eq!(tls.valid_for(issued), lifetime);
         }
     }
 

@@ -27,7 +27,6 @@ use raft::consensus::{Member, MemberKind};
 use raft::{Command, Directory, Index, Raft};
 
 use crate::advice::Advice;
-use crate::certs;
 use crate::client::affinity::ClusterId;
 use crate::config::{Config, addresses_for_servers, for_servers, warnings};
 use crate::identity::{Identity, Unfit, has_data};
@@ -99,7 +98,7 @@ impl Group {
             disk: OnceLock::new(),
             machine: OnceLock::new(),
             early_clients: parking_lot::Mutex::default(),
-            certificate_expires: config.tls.as_ref().map(certs::expires),
+            certificate_expires: config.tls.as_ref().map(wire::tls::Tls::expires),
             loopback_warning: warnings::loopback(config),
             leader_seen_at: Mutex::new(Some(labrt::now())),
         })

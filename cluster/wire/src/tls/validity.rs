@@ -18,14 +18,23 @@ impl Tls {
     /// since the Unix epoch.
     pub fn valid_for(&self, now: Duration) -> Duration {
         const TEN_YEARS_SECS: u64 = 10 * 366 * 24 * 60 * 60;
+        let seconds_left = self.expires().as_secs().saturating_sub(now.as_secs());
+        Duration::from_secs(seconds_left.min(TEN_YEARS_SECS))
+    }
+
+    /// When peers begin to reject this certificate as expired, as a time since the Unix epoch.
+    #[doc(hidden)] // for the server framework
+    pub fn expires(&self) -> Duration {
+        /// The start of the year 10000, which is beyond the dates that a certificate can have.
+        const END_OF_DATES_SECS: u64 = 253_402_300_800;
 
         // rustls does not expose a valid certificate's dates, so bisect for the first second at
         // which it counts as expired.
         let mut low = 0;
-        let mut high = TEN_YEARS_SECS;
+        let mut high = END_OF_DATES_SECS;
         while low < high {
             let middle = low.midpoint(high);
-            if self.is_expired_at(now + Duration::from_secs(middle)) {
+            if self.is_expired_at(Duration::from_secs(middle)) {
                 high = middle;
             } else {
                 low = middle + 1;
