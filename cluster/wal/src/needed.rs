@@ -128,8 +128,8 @@ impl NeededFiles {
     }
 
     /// Looks for damage, which [`missing_in`](NeededFiles::missing_in) then reports. Each call
-    /// checks the lengths of all needed files, and the next 128 KiB of their content on the device.
-    /// Call it several times a second, from one task.
+    /// checks the lengths of all needed files, and up to 128 KiB of their content on the device,
+    /// but only 40 KiB a second on average. Call it several times a second, from one task.
     pub fn verify(&self, folder: &dyn Folder) {
         let now = labrt::now();
 

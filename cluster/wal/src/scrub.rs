@@ -2,7 +2,8 @@
 //!
 //! [`NeededFiles::verify`](crate::NeededFiles::verify) runs both checks several times a second.
 //! Comparing lengths is cheap, so it covers all files each time. Comparing checksums means reading
-//! everything, so one *pass* over the files is spread over many calls.
+//! everything, so one *pass* over the files is spread over many calls. The next pass waits for
+//! a time in proportion to the size of the last one, so that the disk is idle most of the time.
 //!
 //! Both checks skip a file that cannot be opened, because that proves no damage: the process may be
 //! out of file descriptors. If the file is gone, a listing of the directory reveals it.
@@ -21,7 +22,10 @@ use crate::needed::{FileId, NeededFile};
 const BYTES_PER_STEP: u64 = 128 << 10;
 
 /// The least time between the starts of two passes.
-const PASS_INTERVAL: Duration = Duration::from_secs(5);
+const MIN_PASS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The most that passes read on average, whatever the size of the files: 3.5 GB a day.
+const AVERAGE_BYTES_PER_SECOND: u64 = 40 << 10;
 
 /// Calls `report` for each file with a wrong length. The last of `files` is still being written, so
 /// it may have grown since it was listed.
@@ -51,8 +55,8 @@ pub(crate) fn wrong_length(length: u64, written: u64) -> String {
 /// The progress of reading all needed files once.
 #[derive(Debug, Default)]
 pub(crate) struct Pass {
-    /// `None` before the first pass.
-    began: Option<Instant>,
+    /// The earliest start of the next pass, or `None` before the first one.
+    next_is_due: Option<Instant>,
     /// The files that remain, as they were when the pass began. A file can only have grown since.
     remaining: VecDeque<NeededFile>,
     /// What has been read of the first of them.
@@ -67,12 +71,16 @@ enum Finding {
 }
 
 impl Pass {
-    /// Starts over with `files`, if this pass is complete and began long enough ago.
+    /// Starts over with `files`, if this pass is complete and the next one is due.
     pub(crate) fn restart_if_due(&mut self, now: Instant, files: Vec<NeededFile>) {
-        let is_due = self.began.is_none_or(|began| now - began >= PASS_INTERVAL);
-        if self.remaining.is_empty() && is_due {
-            *self = Pass { began: Some(now), remaining: files.into(), read: Digest::default() };
+        if !self.remaining.is_empty() || self.next_is_due.is_some_and(|due| now < due) {
+            return;
         }
+
+        let bytes: u64 = files.iter().map(|file| file.digest.length).sum();
+        let interval = Duration::from_secs(bytes.div_ceil(AVERAGE_BYTES_PER_SECOND));
+        let next_is_due = Some(now + interval.max(MIN_PASS_INTERVAL));
+        *self = Pass { next_is_due, remaining: files.into(), read: Digest::default() };
     }
 
     /// Reads up to [`BYTES_PER_STEP`] more, and calls `report` for each file that proves damaged.
@@ -114,5 +122,34 @@ impl Pass {
         } else {
             Finding::Damaged("checksum mismatch".to_owned())
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The passes that begin in one day over a snapshot of this size, if each takes no time.
+    fn passes_in_a_day(bytes: u64) -> u64 {
+        let digest = Digest { length: bytes, checksum: 0 };
+        let file = NeededFile { id: FileId::Snapshot(1), digest };
+
+        let mut pass = Pass::default();
+        let mut count = 0;
+        for second in 0..24 * 60 * 60 {
+            pass.restart_if_due(Instant::from_nanos(second * 1_000_000_000), vec![file]);
+            if pass.remaining.pop_front().is_some() {
+                count += 1;
+            }
+        }
+        count
+    }
+
+    /// docs/servers/repair.md states the reads of a day, and how long damage can stay unnoticed.
+    #[test]
+    fn passes_rest_in_proportion_to_their_size() {
+        assert_eq!(passes_in_a_day(100_000), 17_280, "one every 5 s");
+        assert_eq!(passes_in_a_day(8_000_000), 441, "3.5 GB, and one every 196 s");
+        assert_eq!(passes_in_a_day(100_000_000), 36, "3.6 GB, and one every 41 minutes");
     }
 }
