@@ -132,6 +132,28 @@ fn a_server_that_waits_to_join_is_alive_and_not_ready() {
     wait_until_readyz_says(metrics, "200 OK");
 }
 
+/// Prometheus scrapes once a minute by default. A rate needs two samples in its window, and four
+/// minutes still have them if a scrape fails.
+#[test]
+fn each_query_of_the_dashboard_has_data_at_the_default_scrape_interval() {
+    let metrics = Servers::start(3).metrics(0);
+    let dashboard: Value = serde_json::from_str(include_str!("../../dashboard.json")).unwrap();
+    let panels = dashboard["panels"].as_array().unwrap();
+
+    for target in panels.iter().flat_map(|panel| panel["targets"].as_array().unwrap()) {
+        let query = target["expr"].as_str().unwrap();
+        for window in query.split('[').skip(1) {
+            let minutes = window.split_once("m]").and_then(|(number, _)| number.parse().ok());
+            assert!(minutes >= Some(4), "{query}");
+        }
+        for name in query.split(['(', ')', '[', ' ']).filter(|word| word.starts_with("kvd_")) {
+            let has_sample =
+                metrics.lines().any(|line| line.split([' ', '{']).next() == Some(name));
+            assert!(has_sample, "{name} is not in {metrics}");
+        }
+    }
+}
+
 /// Each of the two servers is a cluster of its own, so both have a leader.
 #[test]
 fn an_expired_certificate_takes_only_its_server_out_of_service() {
