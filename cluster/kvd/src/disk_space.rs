@@ -21,7 +21,7 @@ use log::warn;
 
 use crate::router::Router;
 use crate::service::Service;
-use crate::store::{Bytes, Keys, Op, Store, Txn};
+use crate::store::{Bytes, Keys, Op, Txn};
 use cluster::ClusterDisks;
 
 /// The shortest time between two warnings about a full disk.
@@ -73,7 +73,8 @@ impl DiskMonitor {
     pub(crate) fn poll(&mut self, service: &Service) {
         let Service { router, stats, .. } = service;
         let rsm = router.rsm();
-        let store_bytes = rsm.with_machine(Store::bytes);
+        // This also keeps the summary fresh for the event loop.
+        let store_bytes = router.await_summary().bytes;
         let free_bytes = self.free_bytes();
         let capacity = self.own_capacity(free_bytes);
 
@@ -145,8 +146,7 @@ impl DiskMonitor {
         if !service.stats.is_full.load(Ordering::Relaxed) {
             return BTreeMap::new();
         }
-        let bytes = service.router.rsm().with_machine(Store::bytes);
-        self.cluster.servers_with_space_for(bytes)
+        self.cluster.servers_with_space_for(service.router.summary().bytes)
     }
 }
 

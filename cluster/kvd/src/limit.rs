@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use labrpc::Method;
 use labrt::Mutex;
-use rsm::Rsm;
 
-use crate::store::{MAX_STORE_BYTES, Op, Store, Txn};
+use crate::router::Router;
+use crate::store::{MAX_STORE_BYTES, Op, Txn};
 
 /// Stands in for a capacity that is not known, and so must not restrict writes.
 pub(crate) const UNKNOWN_CAPACITY: u64 = u64::MAX;
@@ -65,14 +65,14 @@ pub(crate) struct Limit {
 impl Limit {
     /// The error message for a transaction that there is no disk space for, or `None` if it may
     /// proceed. Deletes may proceed on a full disk, unless the log is stuck.
-    pub(crate) fn reason_to_reject(&self, txn: &Txn, rsm: &Rsm<Store>) -> Option<String> {
+    pub(crate) fn reason_to_reject(&self, txn: &Txn, router: &Router) -> Option<String> {
         if self.servers.is_empty() {
             return None;
         }
 
         let remedy = if self.is_stuck {
             "free disk space there; even deletes cannot be logged"
-        } else if self.allows(txn, rsm) {
+        } else if self.allows(txn, router) {
             return None;
         } else {
             "delete something first, or free disk space there"
@@ -83,10 +83,10 @@ impl Limit {
 
     /// Whether the store is below the limit, or the transaction cannot make it grow. The store is
     /// consulted last, because that takes its lock.
-    fn allows(&self, txn: &Txn, rsm: &Rsm<Store>) -> bool {
+    fn allows(&self, txn: &Txn, router: &Router) -> bool {
         let adds_data = |op: &Op| !matches!(op, Op::Delete(_) | Op::Range(_));
         self.bytes > MAX_STORE_BYTES
             || !txn.then.iter().chain(&txn.otherwise).any(adds_data)
-            || rsm.with_machine(Store::bytes) < self.bytes
+            || router.summary().bytes < self.bytes
     }
 }

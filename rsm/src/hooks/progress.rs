@@ -23,8 +23,16 @@ impl<M: StateMachine> Rsm<M> {
         executed
     }
 
-    /// How long a machine that keeps up may need for the entries that are committed now. Admission
-    /// control allows less than one timeout of work, plus one request, which may take another.
+    /// Like [`with_machine`](Rsm::with_machine), but returns `None` if the machine is in use.
+    #[doc(hidden)] // for a server's event loop
+    pub fn try_with_machine<R>(&self, look: impl FnOnce(&M) -> R) -> Option<R> {
+        self.shared.machine.try_lock().map(|machine| look(&machine))
+    }
+
+    /// How long a machine that keeps up usually needs for the entries that are committed now.
+    /// Admission control aims at less than one timeout of work, plus one request, which may take
+    /// another. But it judges requests by earlier ones, so a burst of costly ones can leave every
+    /// server with a longer backlog.
     #[doc(hidden)] // for the server framework
     pub fn longest_backlog(&self) -> Duration {
         2 * self.shared.timeout()

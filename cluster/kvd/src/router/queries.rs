@@ -13,7 +13,7 @@ use labrpc::{CallError, ClientEnd, Method, Service};
 use rsm::ReadError;
 use serde::{Deserialize, Serialize};
 
-use super::{Deadline, Failure, Leader, MAJORITY_TIMEOUT, Outcome, RETRY_PAUSE, Router, forward};
+use super::{Deadline, Failure, Leader, Outcome, RETRY_PAUSE, Router, forward};
 use crate::store::{self, Query, Store, Txn};
 
 /// Read-only transactions of one client. They are executed in order and atomically.
@@ -70,7 +70,7 @@ impl Router {
 
         let began = labrt::now();
         let router = self.clone();
-        self.rsm.read_then(MAJORITY_TIMEOUT, execute_all, move |results| {
+        self.read_store(execute_all, move |results| {
             // A new leader must first commit an entry of its own term. The callers will retry.
             if matches!(results, Err(ReadError::NothingCommitted)) {
                 router.submit(Txn::default(), |_| ());

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use labrt::Instant;
 use rsm::ReadError;
 
-use super::{Ending, Failure, MAJORITY_TIMEOUT, Outcome, Router, Then};
+use super::{Ending, Failure, Outcome, Router, Then};
 use crate::store::{self, Reply, Store, Txn};
 
 /// The type of [`Reads::then`].
@@ -49,7 +49,7 @@ impl Router {
 
         let began = labrt::now();
         let router = self.clone();
-        self.rsm.read_then(MAJORITY_TIMEOUT, read_all, move |result| match result {
+        self.read_store(read_all, move |result| match result {
             Ok(answers) => router.answer_readers(answers, callbacks, began),
             Err(ReadError::NothingCommitted) => {
                 for (batch, then) in Arc::unwrap_or_clone(batches).into_iter().zip(callbacks) {

@@ -43,7 +43,7 @@ pub(super) fn call(
 
 fn list_members(service: &Service) -> Response {
     let members = to_messages(service, service.members());
-    let revision = service.router.rsm().with_machine(|store| store.revision());
+    let revision = service.router.summary().revision;
     let header = Some(header(service, revision));
     Response::Members(MemberListResponse { header, members })
 }

@@ -19,7 +19,7 @@ use grpc::messages::{
 use grpc::{Budget, Request, Response, Share, Status};
 
 use super::reading::{ANSWER_COPIES, PendingRead, ReadFailure};
-use crate::router::{Deadline, Failure, Outcome};
+use crate::router::{Deadline, Failure, Outcome, Summary};
 use crate::service::Service;
 use crate::store::{Query, Reply};
 use answers::ResponsePlan;
@@ -199,7 +199,7 @@ fn authenticate(service: &Service, request: AuthenticateRequest) -> Result<Respo
         // When it receives this message, etcd's Go client continues without a token.
         None => Err(Status::failed_precondition("etcdserver: authentication is not enabled")),
         Some(access) if access.accepts(request.password.as_bytes()) => {
-            let revision = service.router.rsm().with_machine(|store| store.revision());
+            let revision = service.router.summary().revision;
             let header = Some(header(service, revision));
             let token = request.password;
             Ok(Response::Authenticate(AuthenticateResponse { header, token }))
@@ -236,7 +236,7 @@ fn status(service: &Service) -> StatusResponse {
     let rsm = service.router.rsm();
     let applied = rsm.executed_index();
     let commit = rsm.raft().inspect(|node| node.commit());
-    let (bytes, revision) = rsm.with_machine(|store| (store.bytes(), store.revision()));
+    let Summary { bytes, revision, .. } = service.router.summary();
     let header = header(service, revision);
     StatusResponse {
         version: VERSION.to_owned(),

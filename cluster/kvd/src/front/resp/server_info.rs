@@ -7,7 +7,7 @@ use super::command_table::arity_error;
 use super::glob;
 use super::writer::Writer;
 use crate::front::protocol::Context;
-use crate::router::Leader;
+use crate::router::{Leader, Summary};
 use crate::service::{Member, Service};
 use crate::store::MAX_STORE_BYTES;
 
@@ -78,7 +78,7 @@ pub(super) fn info(wanted: &[&[u8]], context: &Context<'_>) -> String {
 /// The name of each section of INFO, and its fields, one on each line.
 fn info_sections(context: &Context<'_>) -> [(&'static str, String); 8] {
     let service = context.service;
-    let (keys, bytes) = service.router.rsm().with_machine(|store| (store.len(), store.bytes()));
+    let Summary { keys, bytes, .. } = service.router.summary();
 
     let server = format!(
         "redis_version:{VERSION}\nkvd_version:{}\nredis_mode:cluster\nprocess_id:{}\n\

@@ -1,6 +1,7 @@
 //! The protocols and the limits for clients, on a cluster of one server in this process. This file
 //! has the fixture that the tests in its modules share.
 
+mod busy_store;
 mod client;
 mod etcd;
 mod http;
@@ -10,15 +11,18 @@ mod resp;
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kvd::config::Config;
 use kvd::front::{Limits, Stopper};
+use kvd::service::Service;
 
 /// A server without a disk, which stops when it is dropped.
 struct Server {
     address: SocketAddr,
     stopper: Stopper,
+    service: Arc<Service>,
 }
 
 impl Server {
@@ -40,9 +44,10 @@ impl Server {
         let config = Config { server, metrics: None, access: None };
 
         let (front, service) = kvd::server::start(&config, limits).unwrap();
-        let server = Server { address: front.address().unwrap(), stopper: front.stopper() };
+        let address = front.address().unwrap();
+        let server = Server { address, stopper: front.stopper(), service };
         labrt::spawn(move || front.run().unwrap());
-        while service.leader().is_none() {
+        while server.service.leader().is_none() {
             labrt::sleep(Duration::from_millis(10));
         }
         server
