@@ -113,6 +113,27 @@ fn waiting_readiness_checks_do_not_delay_the_liveness_probe() {
     });
 }
 
+/// More checks than there are tasks have finished before the machine gets busy.
+#[test]
+fn finished_readiness_checks_give_their_tasks_back() {
+    simulate_once(PLAIN, |cluster| {
+        cluster.start(ALL);
+        for _ in 0..40 {
+            assert_ready(1);
+        }
+
+        overload();
+        for _ in 0..8 {
+            labrt::spawn(|| http_get(1, "/readyz"));
+        }
+        labrt::sleep(Duration::from_millis(10));
+
+        let asked_at = labrt::now();
+        assert!(http_get(1, "/livez").contains("200 OK"));
+        assert!(asked_at.elapsed() < SLOW_REQUEST_TIME / 4, "{:?}", asked_at.elapsed());
+    });
+}
+
 /// For a moment after the election, no server knows that the log is committed.
 #[test]
 fn no_server_is_ready_before_the_replay_if_all_have_restarted() {
