@@ -1,7 +1,11 @@
 //! The event loop keeps serving while the store is locked, as it is during a snapshot's
 //! installation.
 
+use std::time::Duration;
+
 use kvd::front::Limits;
+use kvd::router::{Outcome, Reads};
+use kvd::store::Txn;
 
 use super::{Server, until_closed};
 
@@ -61,4 +65,27 @@ fn requests_that_wait_for_the_store_hold_up_nobody_else() {
         let answer = until_closed(&mut waiting);
         assert!(answer.contains(expected), "{request}: {answer}");
     }
+}
+
+/// One read waits for the store, and 4096 wait behind it, for at most a second.
+#[test]
+fn the_reads_that_wait_for_a_single_voter_are_limited() {
+    const READS: usize = 4100;
+    let server = server_with_one_key();
+    let router = &server.service.router;
+    let (sender, successes) = labrt::channel::unbounded();
+
+    router.rsm().with_machine(|_| {
+        for _ in 0..READS {
+            let sender = sender.clone();
+            let then = move |outcomes: Vec<Outcome>| sender.send(outcomes[0].is_ok()).unwrap();
+            router.read_together(vec![Reads { txns: vec![Txn::default()], then: Box::new(then) }]);
+        }
+        // The first read may not have left the queue yet.
+        assert!((3..=4).contains(&successes.len()), "{} were refused", successes.len());
+        labrt::sleep(Duration::from_millis(1100));
+    });
+
+    let executed = successes.iter().take(READS).filter(|has_succeeded| *has_succeeded).count();
+    assert!(executed <= 1, "{executed} reads were executed");
 }
