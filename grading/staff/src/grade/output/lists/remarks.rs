@@ -334,8 +334,8 @@ fn describe_other_work(row: &Row, others: &[OtherWork], results: &Path) -> Vec<S
         let place = format!("{} (see {name}/{folder})", report.state);
         if let Some(set) = hidden_by {
             lines.push(format!(
-                "  Line {} of {} sets {:.2} points, but work has scored {points:.2} since: {place}. \
-                 Remove that line if it was meant for earlier work.",
+                "  Line {} of {} sets {:.2} points, but work has scored {points:.2} since: \
+                 {place}. Remove that line if it was meant for earlier work.",
                 set.line,
                 by_hand::FILE,
                 set.points
