@@ -49,7 +49,7 @@
 //! | limit a check, which may take exponential time | [`Budget`]; never treat the verdict `Unknown` as a pass |
 //! | report a violation while the test is still running | [`online`] |
 //! | find out which weaker guarantee still holds | [`sequential`] |
-//! | check the files of Jepsen, Maelstrom or your own recorder | the module `formats`, or the command `porcupine`, whose manual is `porcupine/README.md` |
+//! | check the files of Jepsen, Maelstrom or your own recorder | the module `formats`, or the command `porcupine`, whose manual is `docs/testing/porcupine.md` |
 //!
 //! With `default-features = false`, the library depends only on the standard library. The `formats`
 //! feature adds the parsers for history files, and `cli` adds the command.

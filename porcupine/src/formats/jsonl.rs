@@ -6,7 +6,7 @@
 //! ```
 //!
 //! An `err` of `Info` marks a call that timed out, and `Fail` one that did not happen.
-//! `porcupine/README.md` lists all fields.
+//! `docs/testing/porcupine.md` lists all fields.
 //!
 //! The reader also accepts an array of objects, and objects that span several lines. Objects with
 //! the fields `type` and `f` are Jepsen events, in the form that `elle` and `knossos` read.

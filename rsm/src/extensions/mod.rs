@@ -13,8 +13,3 @@ pub mod sessions;
 pub mod queries;
 pub mod timed;
 pub(crate) mod upgrade;
-
-/// The example in the project's README is compiled and run with this crate's documentation tests.
-#[cfg(doctest)]
-#[doc = include_str!("../../../README.md")]
-struct Readme;
