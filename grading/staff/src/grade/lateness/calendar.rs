@@ -87,7 +87,8 @@ fn split_before_hour(text: &str) -> Option<(&str, &str)> {
     let date = date_and_hour.trim_end_matches(|c: char| c.is_ascii_digit());
 
     // `2026-10-09-04:00` may be a date with a time zone, and without a time.
-    let may_be_zone = date.ends_with('-') && parse_zone(&text[date.len() - 1..]).is_some();
+    let may_be_zone =
+        date.ends_with('-') && !date.contains('.') && parse_zone(&text[date.len() - 1..]).is_some();
     (!may_be_zone).then(|| text.split_at(date.len()))
 }
 
@@ -284,6 +285,8 @@ mod tests {
         for text in [
             "2026年10月9日星期五 23:59",
             "2026年 10月 9日(金曜日) 23:59",
+            "2026年 10月 09日(五) 23:59",
+            "OCTOBER 9TH, 2026 AT 11:59 PM",
             "2026. 10. 9. (금) 오후 23:59",
             "pt., 9.10.2026, godz. 23:59",
             "perjantai 9.10.2026 klo 23:59",
@@ -298,6 +301,9 @@ mod tests {
         for (text, plain) in [
             ("2026-10-10 오전 11:30", "2026-10-10 11:30"),
             ("2026/10/10 下午12:30", "2026-10-10 12:30"),
+            ("09.10.2026-12:00", "2026-10-09 12:00"),
+            ("1° ottobre 2026, 9:00", "2026-10-01 9:00"),
+            ("OCTOBER 2ND, 2026, 9:00", "2026-10-02 9:00"),
             ("10 de octubre de 2026, 12:30", "2026-10-10 12:30"),
             ("6 oct 2026 (mar) 9:00", "2026-10-06 9:00"),
             ("mar, 3 mar 2026, 9:00", "2026-03-03 9:00"),

@@ -13,8 +13,11 @@ const SEPARATORS: &str = ",./-()[]'’\"_|@;·•–—،、，（）་׳\u{200
 
 /// In capitals, these are time zones or stand for AM or PM. Otherwise, most of them are weekdays:
 /// `PT` is Pacific Time, whereas `pt.` is Friday in Polish.
-const AMBIGUOUS_IN_CAPITALS: [&str; 12] =
-    ["AN", "ART", "AT", "MST", "ND", "PET", "PN", "PT", "SA", "TK", "TO", "UT"];
+const AMBIGUOUS_IN_CAPITALS: [&str; 10] =
+    ["AN", "ART", "MST", "PET", "PN", "PT", "SA", "TK", "TO", "UT"];
+
+/// So are these, except in a date such as `OCTOBER 2ND, 2026 AT 9:00`.
+const AMBIGUOUS_WITHOUT_A_MONTH: [&str; 2] = ["AT", "ND"];
 
 /// Maps each word of `words.txt` to its heading.
 static HEADINGS: LazyLock<BTreeMap<&str, &str>> = LazyLock::new(|| {
@@ -39,7 +42,9 @@ pub(super) fn split(text: &str) -> impl Iterator<Item = &str> {
 
 /// Whether a text, in its original case, has a word that only looks harmless in lower case.
 pub(super) fn has_ambiguous_capitals(text: &str) -> bool {
-    split(text).any(|word| AMBIGUOUS_IN_CAPITALS.contains(&word))
+    let has_any = |words: &[&str]| split(text).any(|word| words.contains(&word));
+    let names_month = split(text).any(|word| super::parse_month(word).is_some());
+    has_any(&AMBIGUOUS_IN_CAPITALS) || (has_any(&AMBIGUOUS_WITHOUT_A_MONTH) && !names_month)
 }
 
 /// Whether a time that reads as `hour`, from 0 to 23, means the same without this lower-case word.
