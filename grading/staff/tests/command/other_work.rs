@@ -102,6 +102,21 @@ fn a_first_upload_after_a_set_is_listed() {
 }
 
 #[test]
+fn in_results_of_an_earlier_release_a_better_resubmission_is_listed() {
+    let office = office("");
+    send(&office, "canvas", "85");
+    adjust(&office, "kim_1,,80,graded by reading");
+    send(&office, "canvas", "95");
+    for grading in [1, 2] {
+        let record = format!("results/A/kim_1/runs/{grading}/earlier-sets.txt");
+        std::fs::remove_file(office.files.path(&record)).unwrap();
+    }
+
+    adjust(&office, "kim_1,,80,graded by reading");
+    assert_hidden_scores(&office, &["95.00"]);
+}
+
+#[test]
 fn a_set_that_follows_the_grade_is_not_listed_even_after_regrading() {
     let office = office("");
     send(&office, "canvas", "60");

@@ -22,7 +22,7 @@ pub const FILE: &str = "by-hand.csv";
 pub const HEADER: &str = "name,add,set,reason\n";
 
 /// The file in a grading's folder with the [`Set::id`] of each `set` that preceded the grading.
-const EARLIER_SETS: &str = ".earlier-sets";
+const EARLIER_SETS: &str = "earlier-sets.txt";
 
 /// A line of the file.
 #[derive(Clone, Debug)]
@@ -58,17 +58,15 @@ pub fn save_earlier_sets(results: &Path, grading: &Path) -> Result<()> {
     // Somebody may be editing the file. Writing the tables reports a malformed line.
     let changes = read(results).unwrap_or_default();
     let ids: Vec<String> = changes.iter().filter_map(Change::as_set).map(|set| set.id).collect();
-    if ids.is_empty() {
-        return Ok(());
-    }
     let path = grading.join(EARLIER_SETS);
     fs::write(&path, ids.join("\n")).with_context(|| path.display().to_string())
 }
 
-/// The ids that [`save_earlier_sets`] has recorded for a grading, if any.
-pub fn read_earlier_sets(grading: &Path) -> Vec<String> {
-    let text = fs::read_to_string(grading.join(EARLIER_SETS)).unwrap_or_default();
-    text.lines().map(str::to_owned).collect()
+/// The ids that [`save_earlier_sets`] has recorded for a grading. Releases before 0.1.15 made no
+/// such record.
+pub fn read_earlier_sets(grading: &Path) -> Option<Vec<String>> {
+    let text = fs::read_to_string(grading.join(EARLIER_SETS)).ok()?;
+    Some(text.lines().map(str::to_owned).collect())
 }
 
 /// Reads the file in a folder of results, if there is one.

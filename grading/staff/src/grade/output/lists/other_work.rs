@@ -88,9 +88,12 @@ fn competes(work: &Work, counted: &Counted) -> bool {
 
 /// Whether `work` is for the same assignment, and got its grade after `set` was entered.
 fn follows(work: &Work, set: &Set, counted: &Counted) -> bool {
-    work.report.status == Status::Graded
-        && work.report.title == counted.report.title
-        && work.earlier_sets.contains(&set.id)
+    let is_later = match &work.earlier_sets {
+        Some(ids) => ids.contains(&set.id),
+        // Without a record, any resubmission may have come after the `set`.
+        None => counted.known_work.iter().any(|other| other.first_grading < work.first_grading),
+    };
+    is_later && work.report.status == Status::Graded && work.report.title == counted.report.title
 }
 
 /// Unless their times tell, the work that the grader saw first is the older one. Grading an old

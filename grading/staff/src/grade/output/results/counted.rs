@@ -63,7 +63,7 @@ impl Counted {
         for Grading { number, folder, .. } in gradings {
             let Some(report) = read_report::<Report>(&folder)? else { continue };
             let earlier_sets = by_hand::read_earlier_sets(&folder);
-            Work::add_grading(&mut known_work, number, &report, &earlier_sets);
+            Work::add_grading(&mut known_work, number, &report, earlier_sets.as_deref());
             match &mut counted {
                 Some(earlier) if earlier.outranks(&report) => earlier.record_later(number, report),
                 _ => counted = Some(Counted::new(report, number, folder)),

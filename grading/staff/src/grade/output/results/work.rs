@@ -18,7 +18,8 @@ pub struct Work {
     /// Only the fields that give its points before the late penalty, and determine that penalty.
     pub report: Report,
     /// The ids of the `set`s in `by-hand.csv` that were entered before it first scored this much.
-    pub earlier_sets: Vec<String>,
+    /// `None` if that grading has no record of them.
+    pub earlier_sets: Option<Vec<String>>,
 }
 
 impl Work {
@@ -35,10 +36,10 @@ impl Work {
         known: &mut Vec<Work>,
         number: u64,
         grading: &Report,
-        earlier_sets: &[String],
+        earlier_sets: Option<&[String]>,
     ) {
         let mut add = |hash, folder, report| {
-            let earlier_sets = earlier_sets.to_vec();
+            let earlier_sets = earlier_sets.map(<[String]>::to_vec);
             Work { hash, first_grading: number, folder, report, earlier_sets }.add_to(known);
         };
 
