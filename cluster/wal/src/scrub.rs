@@ -3,7 +3,7 @@
 //! [`NeededFiles::verify`](crate::NeededFiles::verify) runs both checks several times a second.
 //! Comparing lengths is cheap, so it covers all files each time. Comparing checksums means reading
 //! everything, so one *pass* over the files is spread over many calls. The next pass waits for
-//! a time in proportion to the size of the last one, so that the disk is idle most of the time.
+//! a time in proportion to its size, so that the disk is idle most of the time.
 //!
 //! Both checks skip a file that cannot be opened, because that proves no damage: the process may be
 //! out of file descriptors. If the file is gone, a listing of the directory reveals it.
@@ -55,8 +55,8 @@ pub(crate) fn wrong_length(length: u64, written: u64) -> String {
 /// The progress of reading all needed files once.
 #[derive(Debug, Default)]
 pub(crate) struct Pass {
-    /// The earliest start of the next pass, or `None` before the first one.
-    next_is_due: Option<Instant>,
+    /// `None` before the first pass.
+    began: Option<Instant>,
     /// The files that remain, as they were when the pass began. A file can only have grown since.
     remaining: VecDeque<NeededFile>,
     /// What has been read of the first of them.
@@ -73,14 +73,12 @@ enum Finding {
 impl Pass {
     /// Starts over with `files`, if this pass is complete and the next one is due.
     pub(crate) fn restart_if_due(&mut self, now: Instant, files: Vec<NeededFile>) {
-        if !self.remaining.is_empty() || self.next_is_due.is_some_and(|due| now < due) {
-            return;
-        }
-
         let bytes: u64 = files.iter().map(|file| file.digest.length).sum();
         let interval = Duration::from_secs(bytes.div_ceil(AVERAGE_BYTES_PER_SECOND));
-        let next_is_due = Some(now + interval.max(MIN_PASS_INTERVAL));
-        *self = Pass { next_is_due, remaining: files.into(), read: Digest::default() };
+        let is_due = self.began.is_none_or(|began| now - began >= interval.max(MIN_PASS_INTERVAL));
+        if self.remaining.is_empty() && is_due {
+            *self = Pass { began: Some(now), remaining: files.into(), read: Digest::default() };
+        }
     }
 
     /// Reads up to [`BYTES_PER_STEP`] more, and calls `report` for each file that proves damaged.
@@ -129,15 +127,20 @@ impl Pass {
 mod tests {
     use super::*;
 
+    fn snapshot_of(bytes: u64) -> Vec<NeededFile> {
+        vec![NeededFile { id: FileId::Snapshot(1), digest: Digest { length: bytes, checksum: 0 } }]
+    }
+
+    fn at(second: u64) -> Instant {
+        Instant::from_nanos(second * 1_000_000_000)
+    }
+
     /// The passes that begin in one day over a snapshot of this size, if each takes no time.
     fn passes_in_a_day(bytes: u64) -> u64 {
-        let digest = Digest { length: bytes, checksum: 0 };
-        let file = NeededFile { id: FileId::Snapshot(1), digest };
-
         let mut pass = Pass::default();
         let mut count = 0;
         for second in 0..24 * 60 * 60 {
-            pass.restart_if_due(Instant::from_nanos(second * 1_000_000_000), vec![file]);
+            pass.restart_if_due(at(second), snapshot_of(bytes));
             if pass.remaining.pop_front().is_some() {
                 count += 1;
             }
@@ -151,5 +154,15 @@ mod tests {
         assert_eq!(passes_in_a_day(100_000), 17_280, "one every 5 s");
         assert_eq!(passes_in_a_day(8_000_000), 441, "3.5 GB, and one every 196 s");
         assert_eq!(passes_in_a_day(100_000_000), 36, "3.6 GB, and one every 41 minutes");
+    }
+
+    #[test]
+    fn files_that_have_shrunk_do_not_wait_for_their_former_size() {
+        let mut pass = Pass::default();
+        pass.restart_if_due(at(0), snapshot_of(2 << 30));
+        pass.remaining.clear();
+
+        pass.restart_if_due(at(27), snapshot_of(1 << 20));
+        assert_eq!(pass.remaining.len(), 1);
     }
 }
