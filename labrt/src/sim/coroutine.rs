@@ -22,6 +22,7 @@
 #![allow(unsafe_code)]
 
 use std::cell::Cell;
+use std::io;
 use std::mem::ManuallyDrop;
 use std::ptr;
 use std::sync::{Once, OnceLock};
@@ -90,9 +91,9 @@ pub(super) struct Coroutine {
 
 impl Coroutine {
     /// A coroutine that will run `body` on a pooled stack of at least `stack_size` bytes. `body`
-    /// must not unwind.
-    pub(super) fn new(stack_size: usize, body: impl FnOnce() + 'static) -> Coroutine {
-        let stack = take_stack(stack_size);
+    /// must not unwind. Fails if the system refuses the stack.
+    pub(super) fn new(stack_size: usize, body: impl FnOnce() + 'static) -> io::Result<Coroutine> {
+        let stack = take_stack(stack_size)?;
         let bounds = StackBounds { limit: stack.limit().get(), base: stack.base().get() };
 
         let inner =
@@ -101,12 +102,12 @@ impl Coroutine {
                 RUNNING.with(|running| running.set(Running { yielder, ..running.get() }));
                 body();
             });
-        Coroutine {
+        Ok(Coroutine {
             inner: ManuallyDrop::new(inner),
             yielder: ptr::null(),
             bounds,
             size: stack_size,
-        }
+        })
     }
 
     /// Runs the task until it suspends itself or ends. Must not be called on a finished coroutine.

@@ -132,8 +132,8 @@ pub(super) fn kill_tasks(node: Option<NodeId>) {
 
 // ---- spawning ----------------------------------------------------------------------------------
 
-/// Starts a task. Returns `None` if it will never run because its node has crashed or the run is
-/// ending.
+/// Starts a task. Returns `None` if it will never run because its node has crashed, the run is
+/// ending, or the system has no stack for it, which fails the run.
 ///
 /// `body` is boxed, so that this function and those below it are compiled once instead of once for
 /// each task of each test. The allocation costs less than a hundredth of an RPC.
@@ -143,12 +143,16 @@ pub(crate) fn spawn_task(
     spawned: Line,
     body: Box<dyn FnOnce() + Send>,
 ) -> Option<TaskId> {
-    let stack_size =
-        with_world(|world| world.accepts_tasks(node).then_some(world.config.stack_size))?;
+    let stack_size = with_world(|world| world.accepts_tasks(node).then(|| world.reserve_stack()))?;
     // Every task, including the root task, gets the configured stack size. Our own frames need
     // little of it, and unused pages cost nothing.
-    let coroutine = Box::new(Coroutine::new(stack_size, move || task_entry(body)));
-    Some(with_world(|world| world.add_task(node, name, spawned, coroutine)))
+    match Coroutine::new(stack_size, move || task_entry(body)).map(Box::new) {
+        Ok(coroutine) => Some(with_world(|world| world.add_task(node, name, spawned, coroutine))),
+        Err(error) => {
+            with_world(|world| world.fail_by_lack_of_stacks(&error));
+            None
+        }
+    }
 }
 
 /// The lowest frame of every task. All unwinding ends here.

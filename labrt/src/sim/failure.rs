@@ -71,7 +71,8 @@ pub enum FailureKind {
     Livelock,
     /// A task ran without a switch for longer than [`Config::runaway`](super::Config::runaway).
     Runaway,
-    /// More tasks than [`Config::tasks`](super::Config::tasks) existed at a time.
+    /// More tasks than [`Config::tasks`](super::Config::tasks) existed at a time, or more than the
+    /// system has stacks for.
     TooManyTasks,
     /// A thread that does not belong to the run used one of its objects: a real OS thread, or the
     /// thread of another run.

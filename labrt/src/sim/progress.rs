@@ -5,6 +5,7 @@
 //! count the source lines that it passes, for the report, or to stop. The request to stop is also
 //! used when a *foreign* thread, one outside the simulation, has used one of its locks or channels.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
@@ -12,6 +13,7 @@ use parking_lot::Mutex;
 use super::failure::FailureKind;
 use super::ids::{NodeId, TaskNumber, TaskSlot};
 use super::panics::LibraryPanic;
+use super::stack_budget::Share;
 use super::world::VirtualTime;
 use crate::line::Line;
 use crate::threads::{ThreadSample, ThreadTimes};
@@ -38,6 +40,8 @@ pub(super) struct Progress {
     times: Mutex<Option<ThreadTimes>>,
     /// The latest panic up to the failure of the run, if it was inside a library.
     pub(super) library_panic: Mutex<Option<LibraryPanic>>,
+    /// The stacks that the simulation may use, and whether it is waiting for more.
+    pub(super) stack_share: Arc<Share>,
 }
 
 /// What other threads ask of the simulation.

@@ -20,6 +20,7 @@ use super::foreign::LiveRun;
 use super::inspection::takes_looks;
 use super::panics::{install_hook, take_panic};
 use super::progress::{Culprit, Progress};
+use super::stack_budget::PROCESS_BUDGET;
 use super::trace::{Divergence, Event};
 use super::watchdog::{Verdict, Watchdog};
 use super::world::{self, World, with_world};
@@ -60,6 +61,10 @@ pub struct Report {
 /// Tasks that remain when the root task returns are killed. The calling thread only waits, because
 /// the simulation has its own OS thread. If a task never yields ([`FailureKind::Runaway`]), that
 /// thread cannot be stopped, and is left running.
+///
+/// Any number of threads may call this at the same time. If their runs together need more stacks
+/// than the system allows a process, the later ones wait for the earlier ones, which does not change
+/// their course.
 ///
 /// ```
 /// use std::time::Duration;
@@ -122,6 +127,7 @@ fn run_boxed(config: &Config, caller: Line, body: Box<dyn FnOnce() + Send>) -> R
     coroutine::report_stack_overflows(world::describe_overflow);
 
     let progress = Arc::new(Progress::new());
+    let _registration = PROCESS_BUDGET.register(&progress.stack_share);
     match start_simulation(config, &progress, caller, body) {
         Ok(outcome) => await_outcome(config, &progress, &outcome),
         Err(error) => {

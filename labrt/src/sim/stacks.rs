@@ -5,6 +5,7 @@
 //! in batches from a pool that the whole process shares.
 
 use std::cell::Cell;
+use std::io;
 
 use corosensei::stack::DefaultStack;
 use parking_lot::Mutex;
@@ -31,7 +32,7 @@ thread_local! {
 }
 
 /// Takes an idle stack of this size, or allocates a new one.
-pub(super) fn take_stack(size: usize) -> DefaultStack {
+pub(super) fn take_stack(size: usize) -> io::Result<DefaultStack> {
     let mut idle = IDLE.with(Cell::take);
     if idle.is_empty() {
         let mut pool = POOL.lock();
@@ -45,9 +46,8 @@ pub(super) fn take_stack(size: usize) -> DefaultStack {
     IDLE.with(|cell| cell.set(idle));
 
     match reused {
-        Some(IdleStack { stack, .. }) => stack,
-        None => DefaultStack::new(size)
-            .expect("no memory (or no mapping) left for another task's stack"),
+        Some(IdleStack { stack, .. }) => Ok(stack),
+        None => DefaultStack::new(size),
     }
 }
 
@@ -62,8 +62,9 @@ pub(super) fn release_stack(size: usize, stack: DefaultStack) {
 
 /// Moves this OS thread's idle stacks to the pool of the process, when its simulation has ended.
 pub(super) fn return_stacks() {
-    let idle = IDLE.with(Cell::take);
+    // The stacks that remain here are unmapped after the lock is released, because that is slow.
+    let mut idle = IDLE.with(Cell::take);
     let mut pool = POOL.lock();
     let free_space = POOL_LIMIT.saturating_sub(pool.len());
-    pool.extend(idle.into_iter().take(free_space));
+    pool.extend(idle.drain(..free_space.min(idle.len())));
 }

@@ -133,6 +133,11 @@ impl<'a> Watchdog<'a> {
             };
         }
 
+        // Other runs cause this wait, so it counts towards no limit.
+        if self.progress.stack_share.is_waiting() {
+            return Verdict::KeepWaiting;
+        }
+
         self.update_stopwatches(interval);
         let limits = self.current_limits();
         if let Some((kind, message)) = self.find_failure(limits) {

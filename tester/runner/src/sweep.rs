@@ -1,12 +1,12 @@
 //! Runs one test under many seeds (`LAB_SEEDS=n`), which is called a *sweep*. This file does so
 //! within one process, whereas the `lab` command spreads sweeps over processes and machines.
 //!
-//! One worker thread for each core claims the next seed from the shared [`Progress`], runs it, and
-//! adds its outcome. One bug usually fails many seeds, so the failures are grouped by their
+//! The test's thread starts the next seed whenever a core is free, and each run adds its outcome to
+//! the shared [`Progress`]. One bug usually fails many seeds, so the failures are grouped by their
 //! [`Cause`], and only the lowest seed gets a full report.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use labrt::{Condvar, Mutex};
@@ -25,7 +25,7 @@ use crate::watched::WatchedRun;
 /// After this many failures, no further seed is tried.
 const MAX_FAILURES: usize = 20;
 
-/// The state of a sweep, which its workers share.
+/// The state of a sweep, which its runs share.
 #[derive(Default)]
 struct Progress {
     runs_begun: u64,
@@ -102,48 +102,49 @@ pub(crate) fn sweep(case: Case<'_>, count: u64) -> Judgement {
     let stopwatch = Stopwatch::start();
     let progress = Arc::new(Mutex::new(Progress::default()));
     let is_serial = case.options.is_serial || case.settings.backend == Backend::Threads;
-    let max_workers = if is_serial { 1 } else { cores() as u64 };
+    let first_seed = match case.settings.backend {
+        Backend::Sim => case.settings.seed.unwrap_or(1),
+        Backend::Threads => 1,
+    };
 
-    let workers: Vec<_> = (0..max_workers.min(count))
-        .map(|_| spawn_worker(case, count, Arc::clone(&progress)))
-        .collect();
-    for worker in workers {
-        worker.join().expect("a run does not panic: its outcome is a value");
+    let mut runs: Vec<labrt::JoinHandle<()>> = Vec::new();
+    loop {
+        let permit = Permit::take();
+        let Some(number) = progress.lock().claim_run(count) else { break };
+        runs.push(spawn_run(case, first_seed + number, permit, Arc::clone(&progress)));
+        runs.extract_if(.., |run| is_serial || run.is_finished()).for_each(join_run);
     }
+    runs.into_iter().for_each(join_run);
 
     let progress = std::mem::take(&mut *progress.lock());
     summarise(case, count, stopwatch.elapsed(), progress)
 }
 
-/// Starts a thread that executes runs until there are none left to claim.
-fn spawn_worker(
+/// Starts a thread that runs `seed`, records its outcome, and then returns the `permit`.
+fn spawn_run(
     case: Case<'_>,
-    count: u64,
+    seed: u64,
+    permit: Permit,
     progress: Arc<Mutex<Progress>>,
 ) -> labrt::JoinHandle<()> {
     let test = case.test.clone();
     let options = case.options.clone();
     let settings = case.settings.clone();
     let body = Arc::clone(case.body);
-    let first_seed = match settings.backend {
-        Backend::Sim => settings.seed.unwrap_or(1),
-        Backend::Threads => 1,
-    };
 
     labrt::spawn_named("sweep", move || {
-        loop {
-            let Some(number) = progress.lock().claim_run(count) else { break };
-            let seed = first_seed + number;
-            let permit = Permit::take();
-            let watched = WatchedRun::begin(&test, &settings, seed);
-            let outcome = run_with(settings.backend, seed, &options, RunConfig::default(), &body);
-            watched.end(&outcome);
-            drop(permit);
+        let watched = WatchedRun::begin(&test, &settings, seed);
+        let outcome = run_with(settings.backend, seed, &options, RunConfig::default(), &body);
+        watched.end(&outcome);
 
-            let written = write_outputs(&test, &settings, &outcome);
-            progress.lock().add(seed, outcome, written);
-        }
+        let written = write_outputs(&test, &settings, &outcome);
+        progress.lock().add(seed, outcome, written);
+        drop(permit);
     })
+}
+
+fn join_run(run: labrt::JoinHandle<()>) {
+    run.join().expect("a run does not panic: its outcome is a value");
 }
 
 /// The result of a finished sweep: its failures by cause, its totals, and one full report.
@@ -250,11 +251,14 @@ fn run_noun(backend: Backend) -> &'static str {
     }
 }
 
-fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
-}
+/// The number of permits.
+static CORES: LazyLock<usize> =
+    LazyLock::new(|| std::thread::available_parallelism().map_or(1, std::num::NonZero::get));
 
 /// A permit to use one core. It keeps several sweeps in one process from oversubscribing the cores.
+///
+/// A thread is started only with a permit. libtest runs a test on each core, so if every sweep had
+/// a thread for each core, 128 cores would mean more threads than the system allows.
 struct Permit;
 
 static PERMITS_TAKEN: Mutex<usize> = Mutex::new(0);
@@ -263,7 +267,7 @@ static PERMIT_RETURNED: Condvar = Condvar::new();
 impl Permit {
     fn take() -> Permit {
         let mut taken = PERMITS_TAKEN.lock();
-        while *taken >= cores() {
+        while *taken >= *CORES {
             PERMIT_RETURNED.wait(&mut taken);
         }
         *taken += 1;

@@ -11,6 +11,7 @@ use crate::line::Line;
 use crate::sim::coroutine::Coroutine;
 use crate::sim::ids::{NodeId, TaskId};
 use crate::sim::progress::TaskInfo;
+use crate::sim::stack_budget::PROCESS_BUDGET;
 
 impl World {
     // ---- nodes ---------------------------------------------------------------------------------
@@ -78,6 +79,17 @@ impl World {
     }
 
     // ---- tasks ---------------------------------------------------------------------------------
+
+    /// Makes sure that the run may use one more stack, and returns its size in bytes. This may block
+    /// the OS thread until other runs have ended.
+    #[inline]
+    pub(in crate::sim) fn reserve_stack(&self) -> usize {
+        let share = &self.progress.stack_share;
+        if self.tasks.len() >= share.stacks() {
+            PROCESS_BUDGET.grow(share);
+        }
+        self.config.stack_size
+    }
 
     /// Adds a new task, which is ready to run. The caller has checked that the world
     /// [accepts tasks](World::accepts_tasks) for the node.

@@ -95,13 +95,15 @@ fn a_sweep_names_the_seeds_that_fail() {
     assert_eq!(*lines.last().unwrap(), last);
 }
 
-/// Runs that are in progress on other cores still finish, so there may be a few more.
+/// Runs that are in progress on other cores still finish, so each may add one more.
 #[test]
 fn a_sweep_ends_after_twenty_failures() {
     let judgement = sweep("hopeless_test", 1..=1000, || panic!("always"));
-    assert!((20..30).contains(&judgement.runs), "{}", judgement.runs);
-    // Only the first digit of the number is certain.
-    assert!(judgement.text.contains("hopeless_test: stopped after 2"), "{}", judgement.text);
+    let cores = std::thread::available_parallelism().map_or(1, usize::from) as u64;
+    assert!((20..20 + cores).contains(&judgement.runs), "{}", judgement.runs);
+
+    let notice = format!("hopeless_test: stopped after {} failures", judgement.runs);
+    assert!(judgement.text.contains(&notice), "{}", judgement.text);
 }
 
 /// This holds for a single run, where `LAB_SEEDS` is empty, and for a sweep.
