@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 
 use crate::events;
 use crate::sim::{self, Context};
@@ -30,8 +30,9 @@ pub struct Marks {
     offset: OnceLock<usize>,
 }
 
-/// The marks that this process has declared so far.
-static DECLARED: Mutex<Vec<&'static Marks>> = Mutex::new(Vec::new());
+/// The marks that this process has declared so far. Every run reads them at its end, and must not
+/// have to wait for the others.
+static DECLARED: RwLock<Vec<&'static Marks>> = RwLock::new(Vec::new());
 
 thread_local! {
     /// The number of times that each declared mark was reached in the simulation of this OS thread.
@@ -53,7 +54,7 @@ impl Marks {
     /// The position of the first of these marks among all. The first call declares them.
     fn declare_and_get_offset(&'static self) -> usize {
         *self.offset.get_or_init(|| {
-            let mut declared = DECLARED.lock();
+            let mut declared = DECLARED.write();
             let offset = declared.iter().map(|marks| marks.names.len()).sum();
             declared.push(self);
             offset
@@ -83,7 +84,7 @@ impl Marks {
 /// All declared marks with their counts. In a simulation, these are the counts of this run so far;
 /// on threads, those of the process.
 pub fn counts() -> BTreeMap<&'static str, u64> {
-    let declared = DECLARED.lock();
+    let declared = DECLARED.read();
     let names = declared.iter().flat_map(|marks| marks.names).copied();
     if sim::context() == Context::Threads {
         let counts = declared.iter().flat_map(|marks| marks.counts);

@@ -86,6 +86,11 @@ impl Progress {
         *self.times.lock() = ThreadTimes::of_this_thread();
     }
 
+    /// Records that no code of the run is left to execute, so that its thread is measured no more.
+    pub(super) fn detach_from_thread(&self) {
+        *self.times.lock() = None;
+    }
+
     #[inline]
     pub(super) fn record_switch(&self, slot: TaskSlot) {
         self.running_index.store(slot.index(), Ordering::Relaxed);

@@ -241,17 +241,20 @@ fn simulate(
     caller: Line,
     body: Box<dyn FnOnce() + Send>,
 ) -> Run<()> {
-    // From here on, every call of labrt on this thread is simulated.
-    progress.attach_to_this_thread();
+    // All runs share the lock of this list, so the watchdog must not measure the waits for it.
     let live = LiveRun::new(Arc::clone(&progress));
+    progress.attach_to_this_thread();
+
+    // From here on, every call of labrt on this thread is simulated.
     context::set_run(live.id);
-    world::install(Some(Box::new(World::new(config, progress))));
+    world::install(Some(Box::new(World::new(config, Arc::clone(&progress)))));
     context::set_context(Context::Scheduler);
 
     run_root_task(caller, body);
     shut_down();
 
     // Turn this thread back into an ordinary one, and collect what the run has left.
+    progress.detach_from_thread();
     drop(live);
     context::set_run(NO_RUN);
     context::set_context(Context::Threads);

@@ -33,10 +33,10 @@ fn max_mappings() -> usize {
     setting.trim().parse().unwrap_or(DEFAULT_MAX_MAPPINGS)
 }
 
-/// One run's part of a [`Budget`]. It changes only under the budget's lock.
+/// One run's part of a [`Budget`].
 #[derive(Default)]
 pub(super) struct Share {
-    /// The most stacks that the run may use at a time. Never decreases.
+    /// The most stacks that the run may use at a time. It grows under the budget's lock.
     stacks: AtomicUsize,
     is_waiting: AtomicBool,
 }
@@ -77,16 +77,16 @@ impl Budget {
     /// Enlarges `share`, and blocks the calling OS thread until that is possible.
     #[cold]
     pub(super) fn grow(&self, share: &Arc<Share>) {
+        // On a busy machine, even the wait for the lock can be long.
+        share.is_waiting.store(true, Ordering::Relaxed);
         let mut shares = self.shares.lock();
         while !self.may_grow(share, &shares) {
-            share.is_waiting.store(true, Ordering::Relaxed);
             self.changed.wait(&mut shares);
         }
 
         share.stacks.fetch_add(SHARE_STEP, Ordering::Relaxed);
-        if share.is_waiting.swap(false, Ordering::Relaxed) {
-            self.changed.notify_all();
-        }
+        share.is_waiting.store(false, Ordering::Relaxed);
+        self.changed.notify_all();
     }
 
     fn may_grow(&self, share: &Arc<Share>, shares: &[Arc<Share>]) -> bool {

@@ -18,6 +18,9 @@ struct IdleStack {
 
 /// The stacks of finished tasks of all simulations in the process. Allocating a stack takes three
 /// system calls, whereas reusing one takes none.
+///
+/// A run never waits for this lock. On a busy machine, its holder may lack a processor for so long
+/// that the watchdog would take the waiting run for one that sleeps.
 static POOL: Mutex<Vec<IdleStack>> = Mutex::new(Vec::new());
 
 /// The maximum number of idle stacks in a pool. Any others are unmapped.
@@ -34,8 +37,9 @@ thread_local! {
 /// Takes an idle stack of this size, or allocates a new one.
 pub(super) fn take_stack(size: usize) -> io::Result<DefaultStack> {
     let mut idle = IDLE.with(Cell::take);
-    if idle.is_empty() {
-        let mut pool = POOL.lock();
+    if idle.is_empty()
+        && let Some(mut pool) = POOL.try_lock()
+    {
         let batch_start = pool.len().saturating_sub(REFILL_BATCH);
         idle.extend(pool.drain(batch_start..));
     }
@@ -64,7 +68,20 @@ pub(super) fn release_stack(size: usize, stack: DefaultStack) {
 pub(super) fn return_stacks() {
     // The stacks that remain here are unmapped after the lock is released, because that is slow.
     let mut idle = IDLE.with(Cell::take);
-    let mut pool = POOL.lock();
+    let Some(mut pool) = POOL.try_lock() else { return };
     let free_space = POOL_LIMIT.saturating_sub(pool.len());
     pool.extend(idle.drain(..free_space.min(idle.len())));
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::sim::{self, Config};
+
+    /// With 128 runs on two cores, correct Rafts failed as if they had slept.
+    #[test]
+    fn a_run_does_not_wait_for_the_pool() {
+        let _held_by_a_preempted_thread = super::POOL.lock();
+        let run = sim::run(Config::new(1), || crate::spawn(|| ()).join());
+        assert!(run.result.is_ok(), "{:?}", run.result);
+    }
 }
