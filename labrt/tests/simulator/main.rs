@@ -17,6 +17,7 @@ mod policy;
 mod replay;
 mod reports;
 mod run_state;
+mod stacks;
 
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -48,6 +49,12 @@ fn output_of(child: Output) -> String {
     let text = String::from_utf8_lossy(&text).into_owned();
     assert!(child.status.success(), "the child failed: {text}");
     text
+}
+
+/// Whether the simulator can tell how much its OS thread computes and sleeps, as on Linux. If not,
+/// as on macOS, it has only its long limits in wall-clock time.
+fn has_thread_times() -> bool {
+    std::fs::read_link("/proc/thread-self").is_ok()
 }
 
 /// The failure of a run that must fail.

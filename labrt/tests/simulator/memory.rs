@@ -1,14 +1,15 @@
 //! No memory of a run remains after its end, and no memory of a task remains after its crash.
 //!
-//! The tests measure a whole process through Linux's /proc, so each repeats itself in a child
-//! process in which no other test runs. [`simulate`] runs a simulation that must pass, and
-//! [`value_of`] does so under a given seed.
+//! The tests measure a whole process, so each repeats itself in a child process in which no other
+//! test runs. [`simulate`] runs a simulation that must pass, and [`value_of`] does so under a given
+//! seed.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use labrt::sim::{self, Config};
 use labrt::{Condvar, Mutex, Node, channel};
+use nix::sys::resource::{UsageWho, getrusage};
 
 use crate::{in_child, is_child, ms, output_of, simulate, value_of};
 
@@ -29,9 +30,13 @@ fn measure_in_child(name: &str, measure: fn()) {
     }
 }
 
-/// A line of /proc/self/status, in KiB.
+/// A line of /proc/self/status, in KiB. Systems without that file tell only the peak of the resident
+/// memory, which a leak raises as well.
 fn status_kib(field: &str) -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").expect("Linux");
+    let Ok(status) = std::fs::read_to_string("/proc/self/status") else {
+        let peak = getrusage(UsageWho::RUSAGE_SELF).expect("a valid argument").max_rss() as u64;
+        return if cfg!(target_vendor = "apple") { peak / 1024 } else { peak };
+    };
     let line = status.lines().find(|line| line.starts_with(field)).expect("a field of status");
     line.split_whitespace().nth(1).and_then(|kib| kib.parse().ok()).expect("a number")
 }
@@ -45,9 +50,17 @@ fn peak_resident_kib() -> u64 {
 }
 
 /// The number of memory mappings. Each stack has its own, so a lost stack shows here even if its
-/// pages were never touched.
-fn mapping_count() -> usize {
-    std::fs::read_to_string("/proc/self/maps").expect("Linux").lines().count()
+/// pages were never touched. `None` on systems without /proc.
+fn mapping_count() -> Option<usize> {
+    Some(std::fs::read_to_string("/proc/self/maps").ok()?.lines().count())
+}
+
+/// Checks that fewer than `limit` mappings were added since the count `before`, if there is one.
+#[track_caller]
+fn assert_few_new_mappings(before: Option<usize>, limit: usize) {
+    if let (Some(before), Some(after)) = (before, mapping_count()) {
+        assert!(after < before + limit, "{before} mappings, then {after}");
+    }
 }
 
 /// What a task is doing when its node crashes.
@@ -109,8 +122,7 @@ fn a_hundred_thousand_crashed_tasks_leave_nothing() {
             }
 
             // The allocator may add a few mappings, but one lost stack per crash would add 1,000.
-            let after = mapping_count();
-            assert!(after < before + 50, "{before} mappings, then {after}");
+            assert_few_new_mappings(before, 50);
         });
 
         assert!(run.result.is_ok(), "{:?}", run.result);
@@ -160,12 +172,8 @@ fn memory_is_flat_over_thousands_of_runs() {
         }
 
         let kib_after = resident_kib();
-        let maps_after = mapping_count();
         assert!(kib_after < kib_before + MAX_GROWTH_KIB, "{kib_before} KiB, then {kib_after} KiB");
-        assert!(
-            maps_after < maps_before + MAX_NEW_MAPPINGS,
-            "{maps_before} mappings, then {maps_after}"
-        );
+        assert_few_new_mappings(maps_before, MAX_NEW_MAPPINGS);
     });
 }
 

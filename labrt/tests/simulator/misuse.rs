@@ -9,6 +9,8 @@
 //! - `runaway`: how long one task may run without a switch to another.
 //! - `standstill`: how long all tasks together may run while virtual time stands still.
 //! - `asleep`: how long the simulation's OS thread may be blocked.
+//!
+//! Without [`has_thread_times`], the first two apply in wall-clock time, multiplied by 30 and by 10.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,8 +18,9 @@ use std::time::Duration;
 
 use labrt::sim::{self, Config, FailureKind};
 use labrt::{Condvar, Mutex, Node, channel, oneshot};
+use nix::time::ClockId;
 
-use crate::{failure_of, marked_line, ms, value_of};
+use crate::{assert_contains, failure_of, has_thread_times, marked_line, ms, value_of};
 
 /// How a report names the line of this file that has this marker.
 fn place_of(marker: &str) -> String {
@@ -29,7 +32,7 @@ fn place_of(marker: &str) -> String {
 
 /// A real sleep, which tested code must not use.
 #[expect(clippy::disallowed_methods, reason = "the misuse under test")]
-fn really_sleep(duration: Duration) {
+pub fn really_sleep(duration: Duration) {
     std::thread::sleep(duration);
 }
 
@@ -55,7 +58,8 @@ fn computing_without_end_at_one_instant_is_reported_with_the_busiest_line() {
     });
 
     assert_eq!((failure.kind, failure.at), (FailureKind::Livelock, ms(0)), "{failure}");
-    assert!(failure.message.contains("virtual time has not moved for 300ms of CPU time"));
+    let limit = if has_thread_times() { "300ms of CPU time" } else { "3s of wall-clock time" };
+    assert_contains(&failure.message, &format!("virtual time has not moved for {limit}"));
     assert!(failure.message.contains(&place_of("busiest")), "{failure}");
     assert!(failure.to_string().contains("test/busy: ready to run"), "{failure}");
     assert!(start.elapsed() >= ms(300));
@@ -73,7 +77,8 @@ fn a_real_sleep_in_a_loop_that_takes_a_lock_is_reported_with_its_line() {
     });
 
     assert_eq!(failure.kind, FailureKind::Runaway, "{failure}");
-    assert!(failure.message.contains("in which its OS thread slept"), "{failure}");
+    let limit = if has_thread_times() { "its OS thread slept" } else { "3s of wall-clock time" };
+    assert_contains(&failure.message, limit);
     assert!(failure.message.contains(&place_of("sleeper")), "{failure}");
 }
 
@@ -100,11 +105,15 @@ fn a_real_sleep_among_tasks_that_switch_is_reported_with_its_line() {
 }
 
 /// A task alternates between a real sleep and a short virtual one. So virtual time advances, but
-/// the run would take minutes.
+/// the run would take minutes. If the simulator cannot tell that from a busy machine, it must not
+/// blame the task, and the run lasts until its limit of virtual time.
 #[test]
 fn real_sleeps_between_virtual_ones_end_the_run() {
     let mut config = Config::new(1);
     config.asleep = ms(400);
+    if !has_thread_times() {
+        config.time_limit = ms(50); // a second of real sleeps
+    }
     let failure = failure_of(config, || {
         loop {
             really_sleep(ms(20));
@@ -112,8 +121,12 @@ fn real_sleeps_between_virtual_ones_end_the_run() {
         }
     });
 
-    assert_eq!(failure.kind, FailureKind::Livelock, "{failure}");
-    assert!(failure.message.contains("in which its OS thread slept"), "{failure}");
+    if has_thread_times() {
+        assert_eq!(failure.kind, FailureKind::Livelock, "{failure}");
+        assert_contains(&failure.message, "in which its OS thread slept");
+    } else {
+        assert_eq!(failure.kind, FailureKind::TimeLimit, "{failure}");
+    }
 }
 
 /// The simulation's thread is merely waiting for a processor, which must not fail the run. Three
@@ -159,14 +172,7 @@ fn use_cpu_time(amount: Duration) {
 
 /// The CPU time of the calling thread.
 fn cpu_time() -> Duration {
-    let stat = std::fs::read_to_string("/proc/thread-self/stat").expect("Linux");
-    let (_, after_name) = stat.rsplit_once(')').expect("a name");
-    let fields: Vec<&str> = after_name.split_whitespace().collect();
-
-    // These are fields 14 and 15 of proc(5), since `fields` begins with field 3. A tick is 10 ms.
-    let user_ticks: u32 = fields[11].parse().expect("a number");
-    let system_ticks: u32 = fields[12].parse().expect("a number");
-    ms(10) * (user_ticks + system_ticks)
+    ClockId::CLOCK_THREAD_CPUTIME_ID.now().expect("the system has this clock").into()
 }
 
 // ---- using real threads ------------------------------------------------------------------------

@@ -27,14 +27,12 @@ impl Stopwatch {
 /// CPU time of the calling OS thread. `None` if the system does not measure it.
 ///
 /// A simulation has its own OS thread, so at the end of the run this is the cost of the run.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the yield is the OS thread's, outside of any simulated step"
-)]
+#[cfg(unix)]
 pub(crate) fn thread_cpu_time() -> Option<Duration> {
-    // The kernel updates this figure when a thread yields, and otherwise only at clock ticks.
-    std::thread::yield_now();
-    let stat = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
-    let nanos: u64 = stat.split_ascii_whitespace().next()?.parse().ok()?;
-    (nanos > 0).then(|| Duration::from_nanos(nanos))
+    nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID.now().ok().map(Duration::from)
+}
+
+#[cfg(not(unix))]
+pub(crate) fn thread_cpu_time() -> Option<Duration> {
+    None
 }

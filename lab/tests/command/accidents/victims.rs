@@ -5,7 +5,7 @@ use std::hint::black_box;
 use std::sync::Barrier;
 use std::time::Duration;
 
-use runner::{TestOptions, lab_test};
+use runner::{Settings, TestId, TestOptions, lab_test};
 
 use crate::misbehaving::VARIABLE;
 
@@ -78,6 +78,38 @@ fn crowd_3_hoards() {
 
 #[test]
 fn crowd_4_never_starts() {}
+
+/// Two runs overlap and end, and then a third one is alone.
+#[test]
+fn hoards_after_a_crowd() {
+    if !is_enabled() {
+        return;
+    }
+    let meet_the_other = || {
+        let test = TestId::new("meets_the_other", "lab");
+        let settings = Settings::from_env().unwrap();
+        runner::judge(&test, &TestOptions::default(), &settings, || {
+            BOTH_RUNNING.wait();
+        })
+    };
+    let other = labrt::spawn(meet_the_other);
+    assert!(meet_the_other().passed && other.join().unwrap().passed);
+
+    lab_test!(hoard);
+}
+
+#[test]
+fn spins_for_ever() {
+    // A low limit, because a system that does not tell the CPU time waits 30 times as long.
+    let runaway = Duration::from_millis(300);
+    lab_test!(TestOptions::default().cpu_limits(runaway, Duration::from_secs(60)), || {
+        if is_enabled() {
+            loop {
+                std::hint::spin_loop();
+            }
+        }
+    });
+}
 
 #[test]
 fn queue_1_blocks() {

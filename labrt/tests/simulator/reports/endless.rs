@@ -11,7 +11,7 @@ use labrt::Node;
 use labrt::sim::{self, Config, FailureKind};
 
 use super::tick_forever;
-use crate::{assert_contains, failure_of, marked_line, ms};
+use crate::{assert_contains, failure_of, has_thread_times, marked_line, ms};
 
 /// How a report names the line of this file that ends with the comment `marker`, up to the column.
 fn place_of(marker: &str) -> String {
@@ -104,7 +104,9 @@ fn a_task_that_never_yields_is_a_runaway_and_named() {
     assert!(start.elapsed() >= ms(200));
     assert_eq!((failure.kind, failure.at), (FailureKind::Runaway, ms(30)));
     let text = failure.to_string();
-    assert!(text.contains("task #1 server-2/endless (spawned at") && text.contains("200ms"));
+    assert_contains(&text, "task #1 server-2/endless (spawned at");
+    let limit = if has_thread_times() { "200ms of CPU time" } else { "6s of wall-clock time" };
+    assert_contains(&text, limit);
 }
 
 /// The loop stops when it is asked to, but another task is slow to end, as when it has to free
