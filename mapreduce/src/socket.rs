@@ -36,6 +36,8 @@ pub fn serve(path: &Path, job: String, server: Server) -> Result<()> {
 /// Reads the request of a new connection, and passes it to `server`. One that is unreadable or
 /// belongs to another job gets no reply, so that its worker retries or gives up.
 fn dispatch(stream: UnixStream, job: &str, server: &Server) {
+    // macOS refuses this if the worker has exited already, and then the read does not block.
+    let _ = stream.set_read_timeout(Some(READ_TIMEOUT));
     let Ok(request) = receive(&stream) else { return };
     let Ok((callers_job, service, method, args)) = labgob::decode::<Call>(&request) else { return };
     if callers_job == job {
@@ -82,6 +84,9 @@ impl Transport for Socket {
 /// Sends `call` over a new connection to the socket `path`, and waits for the reply.
 fn exchange(path: &Path, call: &Call) -> Result<Vec<u8>> {
     let mut stream = UnixStream::connect(path)?;
+    // This must precede the request, because macOS refuses options for a socket whose other end is
+    // closed, even if a reply is waiting in it.
+    stream.set_read_timeout(Some(READ_TIMEOUT))?;
     stream.write_all(&labgob::encode(call).map_err(Error::other)?)?;
     stream.shutdown(Shutdown::Write)?;
     receive(&stream)
@@ -89,7 +94,6 @@ fn exchange(path: &Path, call: &Call) -> Result<Vec<u8>> {
 
 /// Reads one message. One that is too long is cut off, and then fails to decode.
 fn receive(stream: &UnixStream) -> Result<Vec<u8>> {
-    stream.set_read_timeout(Some(READ_TIMEOUT))?;
     let mut bytes = Vec::new();
     stream.take(MAX_MESSAGE_BYTES).read_to_end(&mut bytes)?;
     Ok(bytes)
