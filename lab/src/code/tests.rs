@@ -56,6 +56,7 @@ fn an_edit_of_any_source_changes_the_version() {
         "labs/one/tests/schedules/votes.json",
         "labs/lab/handout/data/raft.cuts",
         "labs/Cargo.lock",
+        "labs/.cargo/config.toml",
         "labs/solutions/raft/src/raft.rs",
         "labs/fork/src/lib.rs",
         "outside/src/lib.rs",

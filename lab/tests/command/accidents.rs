@@ -65,6 +65,13 @@ fn interrupted_tests_are_not_blamed_and_passed_ones_count() {
     }
 }
 
+/// The system reports only the peak of the memory, to which the runs that have ended contributed.
+#[test]
+fn the_allowance_does_not_shrink_when_fewer_runs_remain() {
+    let output = lab("test", "hoards_after_a_crowd", &[]);
+    assert_result(&output, FAIL, "hoards_after_a_crowd (seed 1) took more than 42 MB");
+}
+
 /// Seed 3 needs more than a worker's first share, but less than the limit.
 #[test]
 fn a_sweep_fails_only_the_run_that_exceeds_the_limit_alone() {
