@@ -10,13 +10,10 @@ permissions:
   contents: read
 
 jobs:
-  # A release needs a pass of this job on its commit.
+  # A release needs a pass of this job on its commit. The slow tests of real servers need GNU's
+  # programs, so macOS has only the job in ci.yml, and the imitation in the step `macos`.
   full:
-    strategy:
-      fail-fast: false
-      matrix:
-        os: [ubuntu-latest, macos-latest]
-    runs-on: ${{ matrix.os }}
+    runs-on: ubuntu-latest
     timeout-minutes: 240
     steps:
       - uses: actions/checkout@v5

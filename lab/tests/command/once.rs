@@ -159,14 +159,20 @@ fn wait_for_file(path: &Path, timeout: Duration) {
 #[test]
 fn a_loop_or_an_overflow_leads_to_a_debugger() {
     let seed = bad_seeds()[0].to_string();
-    for name in ["never_yields", "overflows_its_stack"] {
-        let text = run_tests(name, &["--seed", &seed], FAIL);
+    for path in ["accidents::victims::spins_for_ever", "misbehaving::overflows_its_stack"] {
+        let text = run_tests(path, &["--seed", &seed], FAIL);
         let advice = "see where the code loops or crashes: ";
         let command = text.lines().find_map(|line| line.strip_prefix(advice)).expect(&text);
         assert!(command.starts_with(&format!("LAB_SEED={seed} ")), "{text}");
-        assert!(command.ends_with(&format!(" --exact misbehaving::{name}")), "{text}");
+        assert!(command.ends_with(&format!(" --exact {path}")), "{text}");
         assert!(!text.contains("make log"), "{text}");
     }
+}
+
+#[test]
+fn a_test_that_is_left_out_does_not_run() {
+    let text = run_tests("queue_", &["--leave-out", "queue_1_blocks"], PASS);
+    assert!(text.contains("PASS: 1 tests passed, 0 failed"), "{text}");
 }
 
 #[test]
