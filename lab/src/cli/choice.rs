@@ -86,10 +86,20 @@ impl TestChoice {
 
     /// Describes what to build, without building it yet.
     pub fn build(&self, default_profile: &str) -> Result<Build> {
-        let selection = match &self.binary {
-            Some(binary) => Selection::Binary(binary.clone()),
-            None => self.parts.selection()?,
-        };
-        Ok(Build { selection, profile: self.profile_or(default_profile) })
+        Ok(Build { selection: self.selection()?, profile: self.profile_or(default_profile) })
+    }
+
+    /// Like [`build`](TestChoice::build), with the default that suits this number of seeds.
+    pub(crate) fn build_for_seeds(&self, seeds: u64) -> Result<Build> {
+        let selection = self.selection()?;
+        let profile = self.profile_or(selection.profile_for(seeds));
+        Ok(Build { selection, profile })
+    }
+
+    fn selection(&self) -> Result<Selection> {
+        match &self.binary {
+            Some(binary) => Ok(Selection::Binary(binary.clone())),
+            None => self.parts.selection(),
+        }
     }
 }

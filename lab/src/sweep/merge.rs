@@ -12,6 +12,7 @@ use anyhow::{Context as _, Result, bail};
 use super::gaps::{self, Source};
 use super::report::{Report, ReportFile, TestReport};
 use super::slices;
+use crate::binaries::are_interchangeable;
 
 /// Merges the reports in these files or in one directory, prints the result and writes it to
 /// `json`. Returns whether all runs passed. A directory must also have every slice, whereas someone
@@ -113,7 +114,7 @@ impl ReportFile {
             ("code", code_version(left), code_version(right))
         } else if left.backend != right.backend {
             ("back end", left.backend.as_str(), right.backend.as_str())
-        } else if left.profile != right.profile {
+        } else if !are_interchangeable(&left.profile, &right.profile) {
             ("profile", left.profile.as_str(), right.profile.as_str())
         } else {
             return Ok(());

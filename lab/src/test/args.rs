@@ -11,7 +11,7 @@ use anyhow::Result;
 use runner::{Backend, Mode, Settings};
 
 use super::course;
-use crate::binaries::{Selection, absolute, profile_for, profile_to_repeat, share_runs_folder};
+use crate::binaries::{Selection, absolute, profile_to_repeat, share_runs_folder};
 use crate::cli::choice::PartNames;
 use crate::options::{backend, command, number, typed, warn_unused};
 use crate::parts;
@@ -35,7 +35,7 @@ pub struct TestArgs {
     /// Run in the simulator (sim, the default), or on real threads and the real clock (threads)
     #[arg(long, value_parser = backend)]
     backend: Option<Backend>,
-    /// Cargo profile to build the tests in; default: dev from 50 seeds on, otherwise test
+    /// Cargo profile to build the tests in; default: dev for many seeds, otherwise test
     #[arg(long)]
     profile: Option<String>,
     /// Print the title and the statistics of every test, not only of the course's own
@@ -53,6 +53,9 @@ pub struct TestArgs {
     /// Only the tests that this target of the course's Makefile runs
     #[arg(long, hide = true, value_enum)]
     pub(super) suite: Option<course::Suite>,
+    /// Do not run the tests with exactly this name; for .ci/imitate-macos
+    #[arg(long, hide = true, value_name = "TEST")]
+    pub(super) leave_out: Vec<String>,
     /// Accepted for cargo's sake: the output of tests is never captured
     #[arg(long, hide = true, aliases = ["no-capture", "show-output"])]
     nocapture: bool,
@@ -102,12 +105,12 @@ impl TestArgs {
     }
 
     /// The cargo profile that the user has named, or else the one that suits the number of seeds.
-    pub(super) fn profile(&self, settings: &Settings) -> &str {
+    pub(super) fn profile(&self, selection: &Selection, settings: &Settings) -> &str {
         let seeds = match (self.seeds, settings.mode) {
             (Some(seeds), _) | (None, Mode::Sweep { seeds }) => seeds,
             (None, _) => 1,
         };
-        self.profile.as_deref().unwrap_or(profile_for(seeds))
+        self.profile.as_deref().unwrap_or(selection.profile_for(seeds))
     }
 
     /// An endurance test also runs if `--test` asks for it.
@@ -154,7 +157,8 @@ impl TestArgs {
         let which_run =
             if self.is_on_threads(settings) { ("backend", "threads") } else { ("seed", "{seed}") };
         let mut options = vec![("test", "{test}"), which_run];
-        options.extend(profile_to_repeat(self.profile(settings)).map(|name| ("profile", name)));
+        let profile = self.profile.as_deref().and_then(profile_to_repeat);
+        options.extend(profile.map(|name| ("profile", name)));
         command(&make_target, format!("test {parts}").trim_end(), &options)
     }
 }

@@ -53,7 +53,7 @@ impl Request {
 
     /// Builds the test binaries. Also returns the endurance programs, whether built or not.
     pub(super) fn build(&self) -> Result<(Built, endurance::Programs)> {
-        let profile = self.args.profile(&self.settings);
+        let profile = self.profile();
         let mut built = self.selection.build_for(Purpose::Test, profile)?;
 
         let programs = endurance::Programs::of(&self.selection)?;
@@ -77,6 +77,7 @@ impl Request {
         if let Some(suite) = args.suite {
             suite.narrow(&mut tests);
         }
+        tests.retain(|test| !args.leave_out.iter().any(|name| name == test.name()));
         if args.endurance {
             programs.keep_endurance(&mut tests, &built.binaries)?;
             ensure!(!tests.is_empty(), "there are no endurance tests in {selection}");
@@ -122,7 +123,7 @@ impl Request {
     fn process(&self, binary: &Binary, tests: &[&Test]) -> Process {
         let mut command = Command::new(&binary.path);
         command.current_dir(&binary.folder).arg("--nocapture");
-        if !self.runs_whole_crates() || self.args.endurance {
+        if !self.runs_whole_crates() || self.args.endurance || !self.args.leave_out.is_empty() {
             command.arg("--exact").args(tests.iter().map(|test| &test.path));
         }
         if self.args.includes_endurance() {
@@ -145,7 +146,7 @@ impl Request {
     /// The job for the examples in the documentation, which only cargo can run.
     pub(super) fn documentation_job(&self) -> Job {
         let mut command = cargo();
-        command.args(["test", "--doc", "--quiet", "--profile", self.args.profile(&self.settings)]);
+        command.args(["test", "--doc", "--quiet", "--profile", self.profile()]);
         at_root(&mut command).args(self.selection.package_options());
         self.args.set_variables(&mut command, &Settings::default());
 
@@ -157,6 +158,10 @@ impl Request {
 
 /// What the options imply.
 impl Request {
+    fn profile(&self) -> &str {
+        self.args.profile(&self.selection, &self.settings)
+    }
+
     fn runs_whole_crates(&self) -> bool {
         self.args.filter.is_none() && !matches!(self.selection, Selection::Parts(_))
     }

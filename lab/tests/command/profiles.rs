@@ -69,6 +69,7 @@ fn only_optimised_lab_tests_get_mimalloc() {
 fn a_few_seeds_get_the_quick_build() {
     assert_eq!(profile_of(&["test", "4c"]), "test");
     assert_eq!(profile_of(&["test", "4c", "--seeds", "49"]), "test");
+    assert_eq!(profile_of(&["sweep", "4c", "--seeds", "49"]), "test");
     assert_eq!(profile_of(&["replay", "--lab", "4c", "--test", "speed_4c"]), "test");
     assert_eq!(profile_of(&["determinism", "--lab", "4c", "--seeds", "3"]), "test");
 }
@@ -83,7 +84,27 @@ fn many_seeds_get_the_optimised_build() {
 }
 
 #[test]
+fn lab_3_keeps_the_quick_build_for_longer() {
+    for command in ["test", "sweep", "determinism"] {
+        let profile = |parts, seeds| profile_of(&[command, parts, "--seeds", seeds]);
+        assert_eq!([profile("3b", "999"), profile("3b", "1000")], ["test", "dev"], "{command}");
+        assert_eq!([profile("3", "249"), profile("3", "250")], ["test", "dev"], "{command}");
+        assert_eq!(profile("3d-4a", "50"), "dev", "{command}");
+    }
+}
+
+/// On a shared disk without locks, slices that compiled would damage each other's files.
+#[test]
+fn slices_find_the_build_of_a_sweep_of_one_seed() {
+    assert_eq!(profile_of(&["sweep", "3a", "--seeds", "1"]), "dev");
+    assert_eq!(profile_of(&["sweep", "3a", "--seeds", "8", "--part", "1/2"]), "dev");
+    let in_folder = ["sweep", "3a", "--seeds", "8", "--folder", "runs", "--parts", "2"];
+    assert_eq!(profile_of(&in_folder), "dev");
+}
+
+#[test]
 fn the_profile_of_the_user_comes_first() {
     assert_eq!(profile_of(&["test", "4c", "--seeds", "100", "--profile", "test"]), "test");
+    assert_eq!(profile_of(&["sweep", "3b", "--seeds", "2", "--profile", "dev"]), "dev");
     assert_eq!(profile_of(&["sweep", "--lab", "4c", "--profile", "soak"]), "soak");
 }

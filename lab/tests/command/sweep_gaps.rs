@@ -104,6 +104,19 @@ fn slices_of_different_sweeps_do_not_complete_each_other() {
 }
 
 #[test]
+fn a_slice_of_another_lab_fills_no_gap() {
+    let mut of_other_lab = slice("a", 2, 2);
+    of_other_lab["scope"]["lab"] = json!("3b");
+    assert_lacks(&[slice("a", 1, 2), of_other_lab], &["2 of 2", "1 of 2"]);
+}
+
+/// A short sweep chooses the profile `test` by itself, and a long one `dev`.
+#[test]
+fn sweeps_in_the_two_default_profiles_can_be_merged() {
+    assert_lacks(&[slice("a", 1, 1), with(slice("b", 1, 1), "profile", json!("dev"))], &[]);
+}
+
+#[test]
 fn other_sweeps_and_limits_may_differ_but_are_marked() {
     let on_files = with(slice("b", 1, 1), "settings", json!({ "LAB_DISK": "files" }));
     let own_settings = json!({ "--worker-timeout": "500", "LAB_HOST": "b" });
