@@ -63,8 +63,8 @@ pub struct Report {
 /// thread cannot be stopped, and is left running.
 ///
 /// Any number of threads may call this at the same time. If their runs together need more stacks
-/// than the system allows a process, the later ones wait for the earlier ones, which does not change
-/// their course.
+/// than the system allows a process, the later ones wait for the earlier ones, which does not
+/// change their course.
 ///
 /// ```
 /// use std::time::Duration;

@@ -59,7 +59,7 @@ pub(super) struct Budget {
     max_stacks: usize,
     /// The shares of the runs in progress, the oldest first.
     shares: Mutex<Vec<Arc<Share>>>,
-    /// Notified when a run ends or stops waiting.
+    /// Notified when a run ends or its share has grown.
     changed: Condvar,
 }
 

@@ -30,8 +30,8 @@ fn measure_in_child(name: &str, measure: fn()) {
     }
 }
 
-/// A line of /proc/self/status, in KiB. Systems without that file tell only the peak of the resident
-/// memory, which a leak raises as well.
+/// A line of /proc/self/status, in KiB. Systems without that file tell only the peak of the
+/// resident memory, which a leak raises as well.
 fn status_kib(field: &str) -> u64 {
     let Ok(status) = std::fs::read_to_string("/proc/self/status") else {
         let peak = getrusage(UsageWho::RUSAGE_SELF).expect("a valid argument").max_rss() as u64;

@@ -10,7 +10,8 @@
 //! - `standstill`: how long all tasks together may run while virtual time stands still.
 //! - `asleep`: how long the simulation's OS thread may be blocked.
 //!
-//! Without [`has_thread_times`], the first two apply in wall-clock time, multiplied by 30 and by 10.
+//! Without [`has_thread_times`], only the first two apply, in wall-clock time and multiplied by 30
+//! and by 10.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

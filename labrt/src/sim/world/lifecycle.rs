@@ -80,8 +80,8 @@ impl World {
 
     // ---- tasks ---------------------------------------------------------------------------------
 
-    /// Makes sure that the run may use one more stack, and returns its size in bytes. This may block
-    /// the OS thread until other runs have ended.
+    /// Makes sure that the run may use one more stack, and returns its size in bytes. This may
+    /// block the OS thread until other runs have ended.
     #[inline]
     pub(in crate::sim) fn reserve_stack(&self) -> usize {
         let share = &self.progress.stack_share;
