@@ -20,6 +20,7 @@ use super::foreign::LiveRun;
 use super::inspection::takes_looks;
 use super::panics::{install_hook, take_panic};
 use super::progress::{Culprit, Progress};
+use super::stack_budget::PROCESS_BUDGET;
 use super::trace::{Divergence, Event};
 use super::watchdog::{Verdict, Watchdog};
 use super::world::{self, World, with_world};
@@ -60,6 +61,10 @@ pub struct Report {
 /// Tasks that remain when the root task returns are killed. The calling thread only waits, because
 /// the simulation has its own OS thread. If a task never yields ([`FailureKind::Runaway`]), that
 /// thread cannot be stopped, and is left running.
+///
+/// Any number of threads may call this at the same time. If their runs together need more stacks
+/// than the system allows a process, the later ones wait for the earlier ones, which does not
+/// change their course.
 ///
 /// ```
 /// use std::time::Duration;
@@ -122,6 +127,7 @@ fn run_boxed(config: &Config, caller: Line, body: Box<dyn FnOnce() + Send>) -> R
     coroutine::report_stack_overflows(world::describe_overflow);
 
     let progress = Arc::new(Progress::new());
+    let _registration = PROCESS_BUDGET.register(&progress.stack_share);
     match start_simulation(config, &progress, caller, body) {
         Ok(outcome) => await_outcome(config, &progress, &outcome),
         Err(error) => {
@@ -235,17 +241,20 @@ fn simulate(
     caller: Line,
     body: Box<dyn FnOnce() + Send>,
 ) -> Run<()> {
-    // From here on, every call of labrt on this thread is simulated.
-    progress.attach_to_this_thread();
+    // All runs share the lock of this list, so the watchdog must not measure the waits for it.
     let live = LiveRun::new(Arc::clone(&progress));
+    progress.attach_to_this_thread();
+
+    // From here on, every call of labrt on this thread is simulated.
     context::set_run(live.id);
-    world::install(Some(Box::new(World::new(config, progress))));
+    world::install(Some(Box::new(World::new(config, Arc::clone(&progress)))));
     context::set_context(Context::Scheduler);
 
     run_root_task(caller, body);
     shut_down();
 
     // Turn this thread back into an ordinary one, and collect what the run has left.
+    progress.detach_from_thread();
     drop(live);
     context::set_run(NO_RUN);
     context::set_context(Context::Threads);

@@ -5,6 +5,7 @@
 //! in batches from a pool that the whole process shares.
 
 use std::cell::Cell;
+use std::io;
 
 use corosensei::stack::DefaultStack;
 use parking_lot::Mutex;
@@ -17,6 +18,9 @@ struct IdleStack {
 
 /// The stacks of finished tasks of all simulations in the process. Allocating a stack takes three
 /// system calls, whereas reusing one takes none.
+///
+/// A run never waits for this lock. On a busy machine, its holder may lack a processor for so long
+/// that the watchdog would take the waiting run for one that sleeps.
 static POOL: Mutex<Vec<IdleStack>> = Mutex::new(Vec::new());
 
 /// The maximum number of idle stacks in a pool. Any others are unmapped.
@@ -31,10 +35,11 @@ thread_local! {
 }
 
 /// Takes an idle stack of this size, or allocates a new one.
-pub(super) fn take_stack(size: usize) -> DefaultStack {
+pub(super) fn take_stack(size: usize) -> io::Result<DefaultStack> {
     let mut idle = IDLE.with(Cell::take);
-    if idle.is_empty() {
-        let mut pool = POOL.lock();
+    if idle.is_empty()
+        && let Some(mut pool) = POOL.try_lock()
+    {
         let batch_start = pool.len().saturating_sub(REFILL_BATCH);
         idle.extend(pool.drain(batch_start..));
     }
@@ -45,9 +50,8 @@ pub(super) fn take_stack(size: usize) -> DefaultStack {
     IDLE.with(|cell| cell.set(idle));
 
     match reused {
-        Some(IdleStack { stack, .. }) => stack,
-        None => DefaultStack::new(size)
-            .expect("no memory (or no mapping) left for another task's stack"),
+        Some(IdleStack { stack, .. }) => Ok(stack),
+        None => DefaultStack::new(size),
     }
 }
 
@@ -62,8 +66,22 @@ pub(super) fn release_stack(size: usize, stack: DefaultStack) {
 
 /// Moves this OS thread's idle stacks to the pool of the process, when its simulation has ended.
 pub(super) fn return_stacks() {
-    let idle = IDLE.with(Cell::take);
-    let mut pool = POOL.lock();
+    // The stacks that remain here are unmapped after the lock is released, because that is slow.
+    let mut idle = IDLE.with(Cell::take);
+    let Some(mut pool) = POOL.try_lock() else { return };
     let free_space = POOL_LIMIT.saturating_sub(pool.len());
-    pool.extend(idle.into_iter().take(free_space));
+    pool.extend(idle.drain(..free_space.min(idle.len())));
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::sim::{self, Config};
+
+    /// With 128 runs on two cores, correct Rafts failed as if they had slept.
+    #[test]
+    fn a_run_does_not_wait_for_the_pool() {
+        let _held_by_a_preempted_thread = super::POOL.lock();
+        let run = sim::run(Config::new(1), || crate::spawn(|| ()).join());
+        assert!(run.result.is_ok(), "{:?}", run.result);
+    }
 }
