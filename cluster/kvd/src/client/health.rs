@@ -58,7 +58,10 @@ impl Client {
         let mut connection = self.connect()?;
         connection.set_read_timeout(PROBE_TIMEOUT.min(self.timeout))?;
         let health = connection.request("GET /health HTTP/1.1\r\nHost: kvd\r\n\r\n")?;
-        connection.set_read_timeout(self.timeout)?;
+        // macOS refuses options for a connection that is closed, and the answer would be lost.
+        if !health.closes {
+            connection.set_read_timeout(self.timeout)?;
+        }
         Ok((connection, health))
     }
 

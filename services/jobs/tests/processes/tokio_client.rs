@@ -82,7 +82,8 @@ fn check_example_gives_up(servers: &Servers) {
 fn check_example_outlasts_outage(servers: &Servers) {
     let example = start_example(servers, TIMEOUT);
     labrt::sleep(Duration::from_millis(500)); // for its calls to begin
-    if cfg!(target_os = "linux") {
+    // Only Linux has this list of a process's threads.
+    if fs::exists("/proc/self/task").unwrap() {
         let threads = fs::read_dir(format!("/proc/{}/task", example.child.id())).unwrap().count();
         assert!(threads <= 16, "{JOBS} waiting calls need no threads, but there are {threads}");
     }
