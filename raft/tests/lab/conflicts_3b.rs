@@ -192,12 +192,15 @@ pub fn check_stays_a_follower(
     // Three seconds cover several election timeouts.
     let term = |server| fixture.term_of(server);
     let before = term(leader);
+    // Even on its slow clock, the follower may have timed out while it was cut off. It then rightly
+    // ignores the leader's requests.
+    let was_in_term = term(follower) <= before;
     let requests_before = fixture.requests_received(follower);
     labrt::sleep(secs(3));
     let requests = fixture.requests_received(follower) - requests_before;
 
     // If the leader's term has changed too, the follower may only have adopted it.
-    let has_started_election = term(leader) == before && term(follower) > before;
+    let has_started_election = was_in_term && term(leader) == before && term(follower) > before;
     if has_started_election {
         assert!(
             requests > 0,

@@ -1,17 +1,18 @@
-//! Parts 3B and 3D: a follower gets a request whose entries go beyond the leader's commit index
-//! (AppendEntries, step 5).
+//! Parts 3B and 3D: a follower gets a request whose entries end before or after the leader's commit
+//! index (AppendEntries, step 5).
 //!
 //! A scenario returns `None` if it cannot set up its situation, which is not a failure. After each
 //! attempt, `try_scenario` restores the links and checks that all servers can still commit.
 
 use std::time::Duration;
 
+use labrpc::LinkFaults;
 use tester::lab_test;
 
-use super::three_servers_with_snapshots;
+use super::{play_scenario, replace_leader, three_servers, three_servers_with_snapshots};
 use crate::harness::{
     Fixture, NORMAL_CLOCK, delayed_requests, heartbeats, ms, random_command, secs, slow_link,
-    wait_up_to,
+    third_server, wait_up_to,
 };
 
 /// One request tells a follower of a committed entry, and brings a second entry, which only two of
@@ -43,6 +44,57 @@ fn send_commit_with_new_entry(fixture: &Fixture) -> Option<()> {
     fixture.partition(&[&[leader, follower]]);
     labrt::sleep(heartbeats(3));
     fixture.no_agreement(index);
+    Some(())
+}
+
+/// A deposed leader has one wrong entry, after more than a thousand right ones of the same term. A
+/// leader that backs up over that whole term may send a request that ends before the wrong entry,
+/// with a commit index beyond it. The services fail the test if that entry is delivered.
+///
+/// Catches: a follower that commits up to the end of its own log, if requests carry a limited
+/// number of entries or heartbeats carry none.
+#[test]
+fn a_follower_commits_only_what_a_request_has_checked_3b() {
+    lab_test!(|| {
+        let fixture = three_servers("Test (3B): a wrong entry at the end of a long log");
+        play_scenario(&fixture, repair_the_end_of_a_long_log);
+        fixture.commit_on_all();
+        fixture.finish();
+    });
+}
+
+/// Returns `None` if an unexpected server leads.
+fn repair_the_end_of_a_long_log(fixture: &Fixture) -> Option<()> {
+    /// Together they exceed the usual limits for a request, up to 1,024 entries.
+    const BATCHES: u64 = 21;
+    const BATCH_SIZE: u64 = 50;
+
+    let first = fixture.leader();
+    for _ in 0..BATCHES {
+        let index = fixture.propose_many(first, BATCH_SIZE)?;
+        wait_up_to(secs(2), || fixture.count_applied(index) == 3)?;
+    }
+    fixture.partition(&[&[first]]);
+    fixture.propose(first, &random_command())?;
+
+    // The others commit another entry at that index, and one of them is elected after that.
+    let second = replace_leader(fixture, first)?;
+    let third = third_server(first, second);
+    let index = fixture.propose(second, &random_command())?.index;
+    wait_up_to(secs(1), || fixture.peers.last_applied(third) >= index)?;
+    fixture.isolate_all();
+    let slow = slow_link(ms(15));
+    fixture.set_link(third, first, slow.clone());
+    wait_up_to(secs(5), || fixture.is_leader(third))?;
+
+    // The immediate retry after each rejection is lost, so that a heartbeat arrives first.
+    for _ in 0..4 {
+        let requests_before = fixture.requests_received(first);
+        wait_up_to(secs(1), || fixture.requests_received(first) > requests_before)?;
+        fixture.set_link(third, first, LinkFaults { cut_requests: true, ..slow.clone() });
+        labrt::sleep(ms(50));
+        fixture.set_link(third, first, slow.clone());
+    }
     Some(())
 }
 
