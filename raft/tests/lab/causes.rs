@@ -2,7 +2,8 @@
 //! report and a hint at the cause:
 //!
 //! * Two servers apply different commands at one index: [`describe_conflict`].
-//! * A command is not applied in time: [`Fixture::why_not_applied`].
+//! * A command is not applied in time: [`Fixture::why_not_applied`]. If that happens again and
+//!   again, the test may only exceed its time limit: [`LateDeliveries`].
 //!
 //! The texts write S1 for server 1 and T2 for term 2, and cite the extended Raft paper. Uncertain
 //! hints are not part of the returned text. They go to the run's [`Findings`], which show them only
@@ -12,10 +13,11 @@
 //! shows which servers have an entry. The search never decides whether a test passes, because each
 //! Raft may choose its own disk format.
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use labrt::Persister;
-use tester::{Finding, Findings, ServerName};
+use tester::{Finding, Findings, ServerName, TIME_LIMIT, run_time};
 
 use crate::harness::{Fixture, Proposal};
 use crate::servers::{Cmd, snapshot_index};
@@ -126,6 +128,36 @@ pub fn record_conflict(index: u64, first: &Applied, second: &Applied, conflict: 
         finding = finding.nodes(node).step(*at, node, text);
     }
     Findings::of_run().record_violation(finding);
+}
+
+/// The number of times in a simulated run that a command had to be proposed again, although some
+/// server had delivered it. That is no failure, but each time costs seconds.
+#[derive(Default)]
+pub struct LateDeliveries(AtomicU32);
+
+impl LateDeliveries {
+    /// Fewer than these cannot explain why a test exceeds its time limit.
+    const SUSPICIOUS: u32 = 10;
+
+    pub fn count() {
+        if let Some(late) = labrt::sim::local::<LateDeliveries>() {
+            late.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Gives a hint if the test has exceeded its time limit after many late deliveries.
+    pub fn maybe_explain_time_limit() {
+        if run_time() > TIME_LIMIT
+            && let Some(late) = labrt::sim::local::<LateDeliveries>()
+            && let count @ LateDeliveries::SUSPICIOUS.. = late.0.swap(0, Ordering::Relaxed)
+        {
+            Findings::of_run().hint_unless_explained(format!(
+                "{count} times, a server took more than 2 s to deliver a command that another had \
+                 delivered. Does the leader wait for the end of a lost call, which can block for \
+                 7 s, before it sends entries or a snapshot again?"
+            ));
+        }
+    }
 }
 
 /// The step at which an entry is stuck on its way to the services.

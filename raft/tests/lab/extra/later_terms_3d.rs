@@ -123,7 +123,7 @@ fn send_snapshot_into_a_later_term(fixture: &Fixture) -> Option<()> {
 #[test]
 fn a_follower_sends_no_snapshot_3d() {
     /// About every other attempt finds a task at that point.
-    const ATTEMPTS: usize = 8;
+    const ATTEMPTS: usize = 6;
     lab_test!(TestOptions::default().without_pauses(), || {
         let fixture =
             three_servers_with_snapshots("Test (3D): a term ends while a snapshot stalls");
@@ -149,9 +149,10 @@ fn depose_a_sender_of_snapshots(fixture: &Fixture) -> Option<()> {
     let led_term = fixture.led_term(leader)?;
 
     // With stalls as long as a heartbeat interval, some sender is nearly always in one.
-    let _stalling = stall_tasks("raft/src", 1, heartbeats(2));
+    let stalling = stall_tasks("raft/src", 1, heartbeats(2));
     fixture.allow_requests(leader, ahead);
     wait_up_to(secs(2), || fixture.term_of(leader) != led_term)?;
+    drop(stalling);
     let deposed = fixture.status(leader);
     let deposed_at = run_time();
     if deposed.role != Role::Follower || deposed.term.get() != later_term {

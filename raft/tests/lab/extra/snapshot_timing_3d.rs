@@ -8,12 +8,12 @@ mod failures;
 use std::time::Duration;
 
 use labrpc::LinkFaults;
-use tester::{Findings, lab_test, run_time};
+use tester::{Findings, TestOptions, lab_test, run_time, stall_tasks};
 
 use self::failures::StillCandidate;
 use super::{commit_up_to_a_snapshot, three_servers_with_snapshots};
 use crate::harness::{
-    Fixture, NORMAL_CLOCK, SLOW_CLOCK, delayed_requests, holds_within, ms, secs, slow_link,
+    Fixture, NORMAL_CLOCK, SLOW_CLOCK, delayed_requests, heartbeats, holds_within, ms, secs, slow_link,
     wait_up_to,
 };
 use crate::servers::is_snapshot_index;
@@ -112,6 +112,49 @@ fn overtake_a_reply(fixture: &Fixture, leader: usize, follower: usize) -> Option
     commit_up_to_a_snapshot(fixture, leader)?;
     labrt::sleep(ms(400)); // for all replies to arrive
     Some(())
+}
+
+/// The leader takes another snapshot while its tasks are stalled, and one of them is about to send
+/// the older one. The follower's service checks that the index and the bytes belong together.
+///
+/// Catches: an InstallSnapshot whose index and bytes are not read under the same lock.
+#[test]
+fn a_snapshot_is_sent_with_its_own_index_3d() {
+    /// About every other attempt finds a task at that point.
+    const ATTEMPTS: usize = 14;
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let fixture = three_servers_with_snapshots("Test (3D): a newer snapshot during a stall");
+        fixture.try_scenario(ATTEMPTS, |fixture| {
+            let outcome = overtake_a_sender(fixture);
+            fixture.reset_clocks();
+            outcome
+        });
+        fixture.finish();
+    });
+}
+
+/// Returns `None` if the leader changes, or if a step takes too long.
+fn overtake_a_sender(fixture: &Fixture) -> Option<()> {
+    let leader = fixture.leader_now()?;
+    let [follower, other] = fixture.others(leader);
+    for server in [follower, other] {
+        fixture.set_clock_rate(server, SLOW_CLOCK); // so that late heartbeats cause no election
+    }
+
+    // The follower needs a snapshot, and the leader has delivered one command more than that.
+    fixture.block_requests(leader, follower);
+    commit_up_to_a_snapshot(fixture, leader)?;
+    let last_index = fixture.propose_many(leader, 1)?;
+    wait_up_to(secs(1), || fixture.peers.last_applied(leader) >= last_index)?;
+
+    // With stalls as long as a heartbeat interval, some sender is nearly always in one.
+    let stalling = stall_tasks("raft/src", 1, heartbeats(2));
+    labrt::sleep(ms(labrt::random_range(400..700)));
+    drop(stalling);
+    fixture.peers.take_snapshot(leader);
+
+    fixture.allow_requests(leader, follower);
+    wait_up_to(secs(1), || fixture.peers.last_applied(follower) >= last_index)
 }
 
 /// The first request that a candidate gets from the winner of its term is a snapshot.

@@ -45,6 +45,12 @@ fn a_group_keeps_pace_with_a_stream_3b() {
 /// Checks after each command that the leader is in office, and that no earlier command is overdue.
 fn propose_a_long_stream(fixture: &Fixture) -> Option<()> {
     let leadership = Leadership::of(fixture, fixture.leader())?;
+
+    // Begin between two heartbeats, or the reply to one could keep the requests going.
+    let requests_before = fixture.total_requests();
+    wait_up_to(secs(1), || fixture.total_requests() > requests_before)?;
+    labrt::sleep(ms(20));
+
     let began_at = run_time();
     let mut silence = Silence::new(fixture, leadership.leader);
     let mut pending = VecDeque::new();

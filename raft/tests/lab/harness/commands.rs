@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use super::{Fixture, ms, secs};
+use crate::causes::LateDeliveries;
 use crate::servers::{Cmd, SNAPSHOT_INTERVAL, is_snapshot_index};
 
 /// How long a commit may take in all, with elections and retries.
@@ -118,6 +119,7 @@ impl Fixture {
         let started_at = labrt::now();
         let mut last_asked = 0;
         let mut proposals = Vec::new();
+        LateDeliveries::maybe_explain_time_limit();
         while started_at.elapsed() < AGREEMENT_TIMEOUT {
             let Some(proposal) = self.propose_in_turn(&mut last_asked, command) else {
                 labrt::sleep(ms(50));
@@ -128,6 +130,9 @@ impl Fixture {
             let index = proposal.index;
             if self.is_applied_in_time(index, command, expected) {
                 return index;
+            }
+            if self.applied_command(index).as_ref() == Some(command) {
+                LateDeliveries::count();
             }
             assert!(
                 retry,
