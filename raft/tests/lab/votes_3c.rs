@@ -108,7 +108,7 @@ fn a_replaced_entry_survives_a_restart_3c() {
 
 /// Makes a committed entry depend on one restarted server. If that server has lost it, another
 /// command is applied at the same index, which the fixture reports.
-fn restart_after_replacing_an_entry(fixture: &Fixture) -> Option<()> {
+pub fn restart_after_replacing_an_entry(fixture: &Fixture) -> Option<()> {
     let old = fixture.leader();
     let [new, other] = fixture.others(old);
 

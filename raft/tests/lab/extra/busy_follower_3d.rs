@@ -59,7 +59,8 @@ fn send_snapshot_during_deliveries(fixture: &Fixture) -> Option<()> {
 /// The services take their snapshots late, and the replies of a follower are lost. So the leader
 /// sends a snapshot that is newer than the follower's own, but older than what it has delivered.
 ///
-/// Catches: a handler that compares the snapshot only with the follower's own one.
+/// Catches: a handler that compares the snapshot only with the follower's own one, and one that
+/// trims its log for such a snapshot without saving it, which shows after a restart.
 ///
 /// ```text
 ///   index      1   …   9   …   12   13   14
@@ -72,7 +73,10 @@ fn a_snapshot_of_delivered_commands_is_not_delivered_3d() {
         let title = "Test (3D): a snapshot of delivered commands";
         let peers = Peers::with_late_snapshots(vec![LATE_BY; 3], Snapshots::On);
         let fixture = Fixture::with_peers(title, ClusterOptions::new(3), peers);
-        play_scenario(&fixture, send_snapshot_after_deliveries);
+        for _ in 0..2 {
+            play_scenario(&fixture, send_snapshot_after_deliveries);
+        }
+        fixture.commit_on_all();
         fixture.finish();
     });
 }
@@ -94,5 +98,8 @@ fn send_snapshot_after_deliveries(fixture: &Fixture) -> Option<()> {
     wait_up_to(secs(1), || fixture.peers.last_applied(leader) >= last_index)?;
     fixture.drop_replies(leader, follower);
     labrt::sleep(heartbeats(3));
+
+    fixture.shut_down(follower);
+    fixture.restart(follower);
     Some(())
 }

@@ -1,5 +1,5 @@
-//! Parts 3B and 3D: a follower gets a request whose entries end before or after the leader's commit
-//! index (AppendEntries, step 5).
+//! Parts 3B and 3D: a request ends before or after the leader's commit index, or before the end of
+//! its log. It commits only what it has checked (AppendEntries, step 5, and Figure 2, Leaders).
 //!
 //! A scenario returns `None` if it cannot set up its situation, which is not a failure. After each
 //! attempt, `try_scenario` restores the links and checks that all servers can still commit.
@@ -11,8 +11,8 @@ use tester::lab_test;
 
 use super::{play_scenario, replace_leader, three_servers, three_servers_with_snapshots};
 use crate::harness::{
-    Fixture, NORMAL_CLOCK, delayed_requests, heartbeats, ms, random_command, secs, slow_link,
-    third_server, wait_up_to,
+    Fixture, NORMAL_CLOCK, SLOW_CLOCK, delayed_requests, heartbeats, holds_within, ms,
+    random_command, secs, slow_link, third_server, wait_up_to,
 };
 
 /// One request tells a follower of a committed entry, and brings a second entry, which only two of
@@ -44,6 +44,86 @@ fn send_commit_with_new_entry(fixture: &Fixture) -> Option<()> {
     fixture.partition(&[&[leader, follower]]);
     labrt::sleep(heartbeats(3));
     fixture.no_agreement(index);
+    Some(())
+}
+
+/// A follower confirms one entry several times, over a slow link. Before the replies arrive, the
+/// leader appends further entries that reach nobody.
+///
+/// Catches: a matchIndex that is set to the end of the leader's present log, or that grows with
+/// each reply by the number of its entries.
+#[test]
+fn replies_confirm_no_later_entries_3b() {
+    lab_test!(|| {
+        let fixture = three_servers("Test (3B): the log grows before the replies arrive");
+        play_scenario(&fixture, append_before_the_replies);
+        fixture.finish();
+    });
+}
+
+/// Returns `None` if the leader changes.
+fn append_before_the_replies(fixture: &Fixture) -> Option<()> {
+    let leader = fixture.leader();
+    let follower = fixture.next_server(leader);
+    fixture.isolate_all();
+    fixture.set_clock_rate(follower, SLOW_CLOCK); // so that it starts no election
+
+    // A heartbeat repeats the entry within one round trip.
+    let slow = slow_link(ms(100));
+    fixture.set_link(leader, follower, slow.clone());
+    fixture.propose(leader, &random_command())?;
+    labrt::sleep(ms(180));
+    fixture.set_link(leader, follower, LinkFaults { cut_requests: true, ..slow });
+
+    let index = fixture.propose(leader, &random_command())?.index;
+    if holds_within(heartbeats(4), || fixture.count_applied(index) > 0) {
+        tester::violation!(
+            "S{leader} has committed entry {index} without a majority: no request with that entry \
+             has reached a follower\n\
+             hint: is matchIndex set to prevLogIndex plus the number of entries, both taken from \
+             the request that the reply belongs to?"
+        );
+    }
+    Some(())
+}
+
+/// A new leader reaches only a follower with an empty log, which rejects several requests at once.
+/// The other two servers then commit another entry, so the services fail the test if that leader
+/// has delivered its own.
+///
+/// Catches: a rejection that counts as a success once `nextIndex` can fall no further.
+#[test]
+fn rejections_confirm_no_entries_3b() {
+    lab_test!(|| {
+        let fixture = three_servers("Test (3B): several rejections of an empty log");
+        let _ = reject_with_an_empty_log(&fixture);
+        fixture.finish();
+    });
+}
+
+/// Returns `None` if an unexpected server leads.
+fn reject_with_an_empty_log(fixture: &Fixture) -> Option<()> {
+    let first = fixture.leader();
+    let [second, empty] = fixture.others(first);
+    fixture.set_clock_rate(empty, NORMAL_CLOCK / 10); // so that it starts no election
+    fixture.partition(&[&[empty]]);
+    let index = fixture.propose_many(first, 2)?;
+    wait_up_to(secs(1), || fixture.peers.last_applied(second) >= index)?;
+
+    // The link is cut before the first rejection arrives.
+    fixture.isolate_all();
+    let slow = slow_link(ms(100));
+    fixture.set_link(second, empty, slow.clone());
+    wait_up_to(secs(3), || fixture.is_leader(second))?;
+    fixture.propose(second, &random_command())?;
+    labrt::sleep(ms(180));
+    fixture.set_link(second, empty, LinkFaults { cut_requests: true, ..slow });
+    labrt::sleep(heartbeats(3));
+
+    fixture.reset_clocks();
+    fixture.disconnect(second);
+    fixture.heal();
+    fixture.commit_on_majority();
     Some(())
 }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tester::{Finding, Findings, run_time};
 
 use super::evidence::ServerEvidence;
-use crate::harness::{Fixture, holds_within, random_command, secs};
+use crate::harness::{Fixture, heartbeats, holds_within, random_command, secs};
 use crate::servers::Cmd;
 
 pub const DELIVERY_TIME: Duration = secs(2);
@@ -127,36 +127,43 @@ fn describe_late_delivery(
     let leader = leadership.leader;
     let index = last.index;
     let applied = || fixture.peers.last_applied(server);
+    let waited = || (run_time() - silent_since).as_secs_f64();
 
-    // A server that is merely slow keeps delivering, whereas a blocked call stops it altogether.
-    let applied_in_time = applied();
-    let has_stood_still = fixture.peers.delivered_at(server, applied_in_time)
-        < silent_since + DELIVERY_TIME / 2
-        || applied_in_time == 0;
-    let has_resumed = has_stood_still
-        && server != leader
-        && has_open_calls(fixture, leader)
-        && holds_within(LONGEST_CALL, || applied() >= index)
-        && leadership.lasts(fixture);
-
-    let waited = (run_time() - silent_since).as_secs_f64();
-    if !has_resumed {
-        let progress = fixture.describe_progress(index, Some(&last.command.encode()));
-        let observed =
-            format!("S{server} has not delivered entry {index} after {waited:.1} s: {progress}");
-        return missed_deadline(observed, leader, server);
+    let is_making_progress =
+        applied() > 0 && run_time() < fixture.peers.delivered_at(server, applied()) + heartbeats(2);
+    if is_making_progress && applied() + 1 < index {
+        let observed = format!(
+            "S{server} has not delivered entry {index} after 2 s, and is still working through \
+             earlier ones; {}",
+            fixture.peers.applied_up_to()
+        );
+        return missed_deadline(observed, leader, server)
+            .hint("are entries sent, committed or delivered only one at a time, with a pause?");
     }
 
-    let observed = format!(
-        "S{server} has needed {waited:.1} s to deliver entry {index}, while calls of its leader \
-         S{leader} were blocked"
-    );
+    let may_be_blocked = server != leader || fixture.count_applied(index) == 0;
+    if may_be_blocked
+        && has_open_calls(fixture, leader)
+        && holds_within(LONGEST_CALL, || applied() >= index)
+        && leadership.lasts(fixture)
+    {
+        let observed = format!(
+            "S{server} has needed {:.1} s to deliver entry {index}, while calls of the leader \
+             S{leader} were blocked",
+            waited()
+        );
+        return missed_deadline(observed, leader, server)
+            .event(run_time(), server, format!("S{server} delivers entry {index}"))
+            .hint(
+                "do entries or a snapshot wait for the end of an earlier call? A lost call can \
+                 block for 7 s, so send them again with a heartbeat",
+            );
+    }
+
+    let progress = fixture.describe_progress(index, Some(&last.command.encode()));
+    let observed =
+        format!("S{server} has not delivered entry {index} after {:.1} s: {progress}", waited());
     missed_deadline(observed, leader, server)
-        .event(run_time(), server, format!("S{server} delivers entry {index}"))
-        .hint(
-            "do entries or a snapshot wait for the end of an earlier call? A lost call can block \
-             for 7 s, so send them again with a heartbeat",
-        )
 }
 
 /// The finding for a `server` that has not delivered a command of `leader` in time.

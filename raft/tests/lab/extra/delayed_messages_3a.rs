@@ -1,17 +1,17 @@
-//! Part 3A: calls that take seconds must not cost a leader its office.
+//! Part 3A: calls that take long hold up no election, and cost no leader its office.
 //!
 //! A scenario returns `None` if it cannot set up its situation, which is not a failure.
 
 use std::time::Duration;
 
-use tester::{Finding, Findings, TestOptions, lab_test, require_simulator, run_time};
+use tester::{Finding, Findings, TestOptions, lab_test, require_simulator, run_time, stall_tasks};
 
 use super::deadlines::{Leadership, expect_heartbeat};
 use super::evidence::ServerEvidence;
 use super::three_servers;
 use crate::harness::{
     FAST_CLOCK, Fixture, NORMAL_CLOCK, SLOW_CLOCK, delayed_requests, heartbeats, holds_within, ms,
-    secs, wait_up_to,
+    poll, secs, slow_link, wait_up_to,
 };
 
 /// A follower comes back while the calls that it has missed are still blocked.
@@ -38,6 +38,88 @@ fn heartbeats_do_not_wait_for_blocked_calls_3a() {
         }
         fixture.finish();
     });
+}
+
+/// A candidate is cut off, so its calls block for up to 7 s. It must keep timing out, or a group
+/// whose votes were split would have no leader within 5 s (requirements 1 and 9).
+///
+/// Catches: an election timer that waits for the replies to RequestVote.
+#[test]
+fn elections_do_not_wait_for_blocked_calls_3a() {
+    const ELECTIONS: usize = 6;
+    lab_test!(|| {
+        let fixture = Fixture::with_paper_rules("Test (3A): elections beside blocked calls", 3);
+        let candidate = fixture.next_server(fixture.leader());
+        fixture.partition(&[&[candidate]]);
+
+        // With pre-vote, the term stays the same, but there are new calls.
+        let name = fixture.group().server_name(candidate).to_string();
+        let calls = || fixture.cluster.network().traffic_of(&name).calls;
+        for _ in 0..ELECTIONS {
+            let term = fixture.term_of(candidate);
+            let calls_before = calls();
+            assert!(
+                holds_within(secs(3), || fixture.term_of(candidate) > term
+                    || calls() > calls_before),
+                "S{candidate} is cut off, and has started no election for 3 s, in T{term}\n\
+                 hint: does a candidate time out again, even while its calls are still blocked?"
+            );
+        }
+        fixture.finish();
+    });
+}
+
+/// The deciding vote arrives at about the time when the candidate's timer expires, and its tasks are
+/// stalled. It may start the next election or become leader, but a leader starts no election
+/// (requirement 3).
+///
+/// Catches: a timer that is found expired, and an election that starts after the lock was released.
+#[test]
+fn a_late_winner_starts_no_election_3a() {
+    /// About one attempt in four hits that moment.
+    const ATTEMPTS: usize = 14;
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let fixture = three_servers("Test (3A): a vote arrives as the timer expires");
+        for _ in 0..ATTEMPTS {
+            let _ = win_as_the_timer_expires(&fixture);
+            fixture.reset_clocks();
+            fixture.heal();
+        }
+        fixture.expect_leader();
+        fixture.finish();
+    });
+}
+
+/// Returns `None` if the candidate does not win.
+fn win_as_the_timer_expires(fixture: &Fixture) -> Option<()> {
+    let voter = fixture.leader();
+    let candidate = fixture.next_server(voter);
+    fixture.isolate_all();
+    fixture.set_clock_rate(voter, NORMAL_CLOCK / 2);
+    fixture.set_link(candidate, voter, slow_link(ms(labrt::random_range(20..200))));
+
+    let _stalling = stall_tasks("raft/src", 1, heartbeats(2));
+    wait_up_to(secs(4), || fixture.is_leader(candidate))?;
+    let elected = fixture.status(candidate);
+    let elected_at = run_time();
+
+    // So soon, a leader cannot step down for lack of replies and then time out.
+    let has_changed = poll(ms(1), heartbeats(2), || fixture.status(candidate) != elected);
+    let term = elected.term.get();
+    let has_run_again = has_changed && elected.is_leader() && fixture.term_of(candidate) > term;
+    if has_run_again && fixture.term_of(voter) <= term {
+        let observed = format!(
+            "S{candidate} has won T{term} and started another election, although no server that it \
+             can reach is in a later term"
+        );
+        let finding = Finding::new("a leader starts no election", observed)
+            .not_safety()
+            .servers([candidate])
+            .event(elected_at, candidate, format!("S{candidate} leads T{term}"))
+            .hint("are the role and the timer checked under the same lock as the term is raised?");
+        Findings::of_run().fail(finding);
+    }
+    Some(())
 }
 
 /// For how long all requests are held back. It is longer than any election timeout.

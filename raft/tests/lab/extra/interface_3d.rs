@@ -1,4 +1,4 @@
-//! Part 3D: what Raft tells its service about snapshots.
+//! Part 3D: what Raft tells its service about snapshots, and what they cost.
 //!
 //! A scenario returns `None` if it cannot set up its situation, which is not a failure.
 
@@ -9,6 +9,7 @@ use tester::{lab_test, run_time};
 use self::failures::{WrongSnapshotTerm, report_large_state, report_redelivery};
 use super::persist_bytes::check_persist_bytes;
 use super::{BACKGROUND_SAVE, three_servers_with_snapshots};
+use crate::budgets::IDLE_BYTES;
 use crate::harness::{Fixture, holds_within, ms, secs};
 use crate::servers::{Cmd, SNAPSHOT_INTERVAL};
 
@@ -148,4 +149,31 @@ fn find_state_that_stays_large(fixture: &Fixture) -> Option<usize> {
         return None;
     }
     (0..fixture.n).find(|&server| is_large(server))
+}
+
+/// All servers have a large snapshot, and nothing happens (3B, requirement 11).
+///
+/// Catches: a leader that keeps sending its snapshot to followers that do not need it.
+#[test]
+fn a_snapshot_makes_heartbeats_no_larger_3d() {
+    lab_test!(|| {
+        let fixture = three_servers_with_snapshots("Test (3D): an idle group with a snapshot");
+        fixture.commit(&Cmd::Text(tester::randstring(5000)), 3);
+        fixture.commit_until_snapshot();
+        fixture.commit_on_all();
+        labrt::sleep(secs(1)); // for all replies to arrive
+
+        let bytes_before = fixture.cluster.bytes_total();
+        let rpcs_before = fixture.cluster.rpc_total();
+        labrt::sleep(secs(2));
+        let bytes = fixture.cluster.bytes_total() - bytes_before;
+        let rpcs = fixture.cluster.rpc_total() - rpcs_before;
+        assert!(
+            bytes <= rpcs * IDLE_BYTES,
+            "too many bytes ({bytes}) for {rpcs} idle RPCs after a snapshot, at most {IDLE_BYTES} \
+             for each\n\
+             hint: does the leader send its snapshot only to a follower that needs it?"
+        );
+        fixture.finish();
+    });
 }

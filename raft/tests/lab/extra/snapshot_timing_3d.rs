@@ -11,10 +11,10 @@ use labrpc::LinkFaults;
 use tester::{Findings, TestOptions, lab_test, run_time, stall_tasks};
 
 use self::failures::StillCandidate;
-use super::{commit_up_to_a_snapshot, three_servers_with_snapshots};
+use super::{STALL, commit_up_to_a_snapshot, three_servers_with_snapshots};
 use crate::harness::{
-    Fixture, NORMAL_CLOCK, SLOW_CLOCK, delayed_requests, heartbeats, holds_within, ms, secs, slow_link,
-    wait_up_to,
+    Fixture, NORMAL_CLOCK, SLOW_CLOCK, delayed_requests, heartbeats, holds_within, ms, secs,
+    slow_link, wait_up_to,
 };
 use crate::servers::is_snapshot_index;
 
@@ -216,24 +216,31 @@ fn send_to_a_candidate(fixture: &Fixture, old_leader: usize) -> Option<()> {
 fn a_snapshot_follows_one_that_is_not_yet_delivered_3d() {
     lab_test!(|| {
         let fixture = three_servers_with_snapshots("Test (3D): snapshots in quick succession");
-        fixture.try_scenario(12, |fixture| {
-            let leader = fixture.leader();
-            let follower = fixture.next_server(leader);
-
-            fixture.group().pause(follower);
-            // Its clock almost stops, or its election timer would expire during the pause.
-            fixture.set_clock_rate(follower, NORMAL_CLOCK / 100);
-            let outcome = queue_snapshots(fixture, leader, follower);
-
-            // The follower handles the queued requests. It must catch up before the next attempt.
-            fixture.set_clock_rate(follower, NORMAL_CLOCK);
-            fixture.group().resume(follower);
-            labrt::sleep(ms(50));
-            fixture.allow_requests(leader, follower);
-            outcome
-        });
+        // Without stalls, the handlers tend to run before the applier. With them, they run while it
+        // is sending.
+        for stall_one_in in [0, 1] {
+            fixture.try_scenario(12, |fixture| resume_with_queued_snapshots(fixture, stall_one_in));
+        }
         fixture.finish();
     });
+}
+
+fn resume_with_queued_snapshots(fixture: &Fixture, stall_one_in: u32) -> Option<()> {
+    let leader = fixture.leader();
+    let follower = fixture.next_server(leader);
+
+    fixture.group().pause(follower);
+    // Its clock almost stops, or its election timer would expire during the pause.
+    fixture.set_clock_rate(follower, NORMAL_CLOCK / 100);
+    let outcome = queue_snapshots(fixture, leader, follower);
+
+    // The follower handles the queued requests. It must catch up before the next attempt.
+    fixture.set_clock_rate(follower, NORMAL_CLOCK);
+    let _stalling = stall_tasks("raft/src", stall_one_in, STALL);
+    fixture.group().resume(follower);
+    labrt::sleep(ms(50));
+    fixture.allow_requests(leader, follower);
+    outcome
 }
 
 /// Lets the leader send two different snapshots to a follower that does not answer. `None` if the

@@ -185,6 +185,9 @@ enum Fault {
     LostRequests,
     LostReplies,
     Reordering,
+    /// The replies of the other follower are lost too, so nothing is committed meanwhile.
+    AllRepliesLost,
+    AllRequestsLost,
     FollowerCrash,
     LeaderIsolation,
     LeaderCrash,
@@ -201,6 +204,8 @@ impl Fault {
             Fault::LostRequests => "the requests to a follower were lost",
             Fault::LostReplies => "the replies of a follower were lost",
             Fault::Reordering => "the requests to a follower were lost or delayed",
+            Fault::AllRepliesLost => "the replies of both followers were lost",
+            Fault::AllRequestsLost => "the requests to both followers were lost",
             Fault::FollowerCrash => "a follower was down",
             Fault::LeaderIsolation => "a leader was cut off and replaced",
             Fault::LeaderCrash => "a leader was down and was replaced",
@@ -219,14 +224,17 @@ enum Sequel {
 
 /// Links fail during a stream.
 ///
-/// Catches: entries that wait for a blocked call, and a follower that catches up only with the next
-/// command.
+/// Catches: entries that wait for a blocked call, and a commit or a follower's repair that waits for
+/// the next command.
 #[test]
 fn a_stream_survives_lost_messages_3b() {
     lab_test!(|| {
         require_simulator("propose at a steady pace");
         let fixture = Fixture::reliable("Test (3B): links fail during a stream", 3);
         disturb_streams(&fixture, &LINK_FAULTS);
+        for fault in [Fault::AllRepliesLost, Fault::AllRequestsLost] {
+            play_scenario(&fixture, |fixture| disturb_a_stream(fixture, fault, Sequel::Silence));
+        }
         fixture.finish();
     });
 }
@@ -312,15 +320,25 @@ fn inject(fixture: &Fixture, fault: Fault, leader: usize) -> Option<(usize, Lead
     };
     fixture.set_clock_rate(victim, SLOW_CLOCK);
 
-    let healthy = LinkFaults::default();
+    let lost_replies = LinkFaults { cut_replies: true, ..LinkFaults::default() };
     match fault {
         Fault::LostRequests => fixture.block_requests(leader, victim),
-        Fault::LostReplies => {
-            fixture.set_link(leader, victim, LinkFaults { cut_replies: true, ..healthy });
+        Fault::LostReplies => fixture.set_link(leader, victim, lost_replies),
+        Fault::AllRepliesLost | Fault::AllRequestsLost => {
+            let cut_requests = matches!(fault, Fault::AllRequestsLost);
+            for follower in fixture.others::<2>(leader) {
+                fixture.set_clock_rate(follower, SLOW_CLOCK);
+                fixture.set_link(
+                    leader,
+                    follower,
+                    LinkFaults { cut_requests, ..lost_replies.clone() },
+                );
+            }
         }
         Fault::Reordering => {
             let held_up = ms(5)..=ms(400);
-            let faults = LinkFaults { loss: 0.1, long_delay: 0.5, held_up, ..healthy };
+            let faults =
+                LinkFaults { loss: 0.1, long_delay: 0.5, held_up, ..LinkFaults::default() };
             fixture.set_link(leader, victim, faults);
         }
         Fault::FollowerCrash => fixture.shut_down(victim),
