@@ -31,7 +31,7 @@ fn basic_agree_3b() {
 
 /// Each command is sent to each peer only once.
 ///
-/// Catches: sending entries again before the reply has arrived, sending the whole log.
+/// Catches: requests that repeat entries which the follower has confirmed, such as the whole log.
 #[test]
 fn rpc_bytes_3b() {
     const COMMAND_BYTES: usize = 5000;
@@ -119,7 +119,7 @@ fn leader_failure_3b() {
 
 /// A follower reconnects and catches up.
 ///
-/// Catches: a returning follower whose higher term blocks agreement.
+/// Catches: a returning follower that is not sent the entries which it has missed.
 #[test]
 fn fail_agree_3b() {
     lab_test!(|| {
@@ -146,7 +146,7 @@ fn fail_agree_3b() {
 
 /// Three of five servers are disconnected, so there is no agreement.
 ///
-/// Catches: commits by a minority, uncommitted entries that wrongly survive.
+/// Catches: commits by a minority.
 #[test]
 fn fail_no_agree_3b() {
     lab_test!(|| {
@@ -184,7 +184,7 @@ fn fail_no_agree_3b() {
 
 /// Five proposals at once.
 ///
-/// Catches: races between proposals, entries lost or overwritten.
+/// Catches: under some seeds, a `propose` that returns the index of another command.
 #[test]
 fn concurrent_starts_3b() {
     lab_test!(|| {
@@ -278,7 +278,8 @@ fn rejoin_3b() {
 
 /// Long runs of conflicting entries are overwritten quickly.
 ///
-/// Catches: going back only one index in each round trip, votes for servers with outdated logs.
+/// Catches: votes for servers with outdated logs. Its links are so fast that a leader can back up
+/// by one entry at a time, which `a_new_leader_backs_up_quickly_3b` rules out.
 #[test]
 fn backup_3b() {
     /// The length of each run of entries.
@@ -341,7 +342,7 @@ fn backup_3b() {
 
 /// Limits the number of RPCs for an election, for ten agreements, and for an idle second.
 ///
-/// Catches: one RPC for each proposal, heartbeats that are too frequent.
+/// Catches: heartbeats that are too frequent.
 #[test]
 fn count_3b() {
     lab_test!(|| {

@@ -15,7 +15,7 @@ const FAULT_ROUNDS: usize = 20;
 
 /// Servers fail and return at random, on a reliable network.
 ///
-/// Catches: committed entries that are lost or replaced, deadlocks when a server is killed.
+/// Catches: committed entries that are lost in a restart.
 #[test]
 fn reliable_churn_3c() {
     lab_test!(|| run_churn(&Fixture::reliable("Test (3C): churn", 5)));

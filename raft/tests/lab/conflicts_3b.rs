@@ -71,7 +71,7 @@ fn replace_first_of_two_entries(fixture: &Fixture) -> Option<()> {
 /// entries in their place. Each message takes 20 ms, so the new leader has no time to send the
 /// entries one by one.
 ///
-/// Catches: conflicting entries that are kept, or committed.
+/// Catches: conflicting entries that are kept.
 #[test]
 fn a_long_wrong_log_is_repaired_soon_3b() {
     const ENTRIES: u64 = 100;

@@ -8,7 +8,7 @@ use crate::harness::{ELECTION_TIMEOUT, Fixture, ms};
 
 /// A healthy network has one leader, and it stays the leader (§5.2).
 ///
-/// Catches: no election, endless split votes, no heartbeats.
+/// Catches: no election, no heartbeats.
 #[test]
 fn initial_election_3a() {
     lab_test!(|| {
@@ -42,8 +42,8 @@ fn initial_election_3a() {
 
 /// When the leader is cut off there is a new one, but none without a majority.
 ///
-/// Catches: leaders without a majority, an old leader that does not step down, requests that are
-/// sent one after another instead of in parallel.
+/// Catches: leaders without a majority. Under most seeds also an old leader that does not step
+/// down, and requests that are sent one after another instead of in parallel.
 #[test]
 fn re_election_3a() {
     lab_test!(|| {
@@ -75,7 +75,7 @@ fn re_election_3a() {
 
 /// Nine times, up to three of seven servers are cut off.
 ///
-/// Catches: timeouts that are not random, wrong majorities, outdated votes.
+/// Catches: timeouts that are not random, a candidate that needs more than a majority.
 #[test]
 fn many_elections_3a() {
     lab_test!(|| {

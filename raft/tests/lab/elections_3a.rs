@@ -12,7 +12,7 @@ use crate::harness::{Fixture, NORMAL_CLOCK, heartbeats, ms, poll, secs, slow_lin
 /// of each other, so only random timeouts can end the split votes (§5.2). A candidate that loses
 /// becomes a follower of the leader of its term.
 ///
-/// Catches: equal timeouts, candidates that stay candidates.
+/// Catches: equal timeouts.
 #[test]
 fn split_votes_end_3a() {
     lab_test!(TestOptions::default().without_pauses(), || {

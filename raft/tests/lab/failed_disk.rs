@@ -71,7 +71,8 @@ fn a_vote_on_a_failed_disk_does_not_count() {
 /// A follower makes several writes around the time of a snapshot. Each round crashes it right after
 /// a different one of them, and it must always be able to restart.
 ///
-/// Catches: a Raft that saves the trimmed log in one write, and the snapshot only in the next.
+/// Catches: under some seeds, a trimmed log and its snapshot that are saved in two writes.
+/// `a_snapshot_is_saved_in_one_write_3d` stages that.
 #[test]
 fn any_write_may_be_the_last_one() {
     lab_test!(|| {

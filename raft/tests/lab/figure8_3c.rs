@@ -30,7 +30,9 @@ fn pause_randomly() {
 
 /// Leaders crash right after a proposal.
 ///
-/// Catches: committing an entry of an older term by counting copies (§5.4.2).
+/// Catches: under many seeds, conflicting entries that are kept, and logs that are compared by
+/// their length. It hardly ever meets the figure's own mistake, committing an entry of an earlier
+/// term by counting copies. `copies_of_an_earlier_term_commit_nothing_3b` stages that.
 #[test]
 fn figure8_3c() {
     lab_test!(|| {
@@ -79,7 +81,7 @@ fn small_command() -> Cmd {
 
 /// Like `figure8_3c`, with lost, late and reordered messages instead of crashes.
 ///
-/// Catches: late replies that move indexes back, an old AppendEntries that truncates the log.
+/// Catches: under most seeds, a leader that backs up by one entry for each rejection.
 #[test]
 fn figure8_unreliable_3c() {
     lab_test!(|| {

@@ -70,8 +70,8 @@ fn deliver_reply_of_earlier_term(fixture: &Fixture) -> Option<()> {
 /// A reply to AppendEntries arrives after the leader has replicated fifty more entries. It confirms
 /// only the entries of its own request, so it must not change `matchIndex` (Figure 2, Leaders).
 ///
-/// Catches: a leader that lowers `matchIndex` and sends entries again, or raises it and counts
-/// entries as replicated too early.
+/// Catches: a leader that lowers `matchIndex` and sends entries again. Under many seeds also one
+/// that raises it and counts entries as replicated too early.
 #[test]
 fn a_late_answer_proves_what_its_request_had_3b() {
     lab_test!(|| {

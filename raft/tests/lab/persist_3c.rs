@@ -10,7 +10,7 @@ use crate::servers::Cmd;
 
 /// All servers restart, then one after the other.
 ///
-/// Catches: term, vote or log that is not saved or not restored.
+/// Catches: a log that is not saved or not restored. The term and the vote have tests of their own.
 #[test]
 fn persist1_3c() {
     lab_test!(|| {

@@ -72,8 +72,7 @@ fn commit_bursts(fixture: &Fixture, fault: Fault) {
 
 /// Snapshots keep the log small while nothing fails.
 ///
-/// Catches: a log that is not trimmed, wrong index arithmetic after trimming, a deadlock between
-/// applying commands and taking snapshots.
+/// Catches: a log that is not trimmed, a deadlock between applying commands and taking snapshots.
 #[test]
 fn snapshot_basic_3d() {
     lab_test!(|| {
@@ -96,7 +95,8 @@ fn snapshot_install_3d() {
 
 /// Like `snapshot_install_3d`, while messages are delayed and lost.
 ///
-/// Catches: an old or repeated snapshot that resets the service to an earlier state.
+/// Catches: the mistakes of that test. A snapshot hardly ever arrives late here, which
+/// `a_late_snapshot_leads_nobody_back_3d` provokes.
 #[test]
 fn snapshot_install_unreliable_3d() {
     lab_test!(|| {
@@ -107,8 +107,7 @@ fn snapshot_install_unreliable_3d() {
 
 /// A server restarts from its own snapshot, and then catches up from the leader's.
 ///
-/// Catches: a snapshot that is not saved together with the trimmed log, a wrong position after a
-/// restart.
+/// Catches: a snapshot that is not saved together with the trimmed log.
 #[test]
 fn snapshot_install_crash_3d() {
     lab_test!(|| {

@@ -1,10 +1,11 @@
-//! Part 3B: Figure 8 of the paper, step by step, with three servers.
+//! Part 3B: two leaders take turns and overwrite each other's entries, as in the paper's Figure 8.
 //!
 //! A scenario returns `None` if it cannot set up its situation, which is not a failure.
 
 use labrpc::LinkFaults;
 use tester::lab_test;
 
+use super::deadlines::Leadership;
 use super::{play_scenario, replace_leader, three_servers};
 use crate::harness::{
     Fixture, SLOW_CLOCK, heartbeats, ms, random_command, secs, slow_link, third_server, wait_up_to,
@@ -84,4 +85,68 @@ fn wait_until_x_is_sent(fixture: &Fixture, sender: usize) -> Option<()> {
     let bytes_sent = || fixture.cluster.network().traffic_of(&name).bytes;
     let bytes_before = bytes_sent();
     wait_up_to(secs(1), || bytes_sent() >= bytes_before + LARGE_COMMAND_BYTES)
+}
+
+/// A follower replaces an entry, and must also remove the one after it, which is of a later term
+/// than the replacement (AppendEntries, 3).
+///
+/// Catches: a follower that overwrites the conflicting entry, but keeps the ones after it.
+///
+/// ```text
+///   A leads T1   A has x
+///   B leads T2   B has y at the same index
+///   A leads T3   A has x and z
+///   B leads T4   A has only y
+/// ```
+#[test]
+fn a_conflict_removes_entries_of_later_terms_3b() {
+    lab_test!(|| {
+        let fixture = three_servers("Test (3B): a later term behind a conflict");
+        play_scenario(&fixture, replace_an_entry_before_a_later_one);
+        fixture.finish();
+    });
+}
+
+/// Plays the four terms of the diagram. Returns `None` if an unexpected server leads.
+fn replace_an_entry_before_a_later_one(fixture: &Fixture) -> Option<()> {
+    let a = fixture.leader();
+    let [b, voter] = fixture.others(a);
+    fixture.set_clock_rate(voter, SLOW_CLOCK);
+    fixture.isolate_all();
+    let index = fixture.propose(a, &random_command())?.index;
+    for leader in [b, a] {
+        elect_and_isolate(fixture, leader, voter)?;
+        fixture.propose(leader, &random_command())?;
+    }
+
+    let repairer = elect_and_isolate(fixture, b, voter)?;
+    fixture.allow_requests(b, a);
+    fixture.allow_requests(b, voter);
+    labrt::sleep(secs(2));
+    if !repairer.lasts(fixture) {
+        return None;
+    }
+
+    // The index of A's next entry shows how long its log is.
+    elect_and_isolate(fixture, a, voter)?;
+    let next_index = fixture.propose(a, &random_command())?.index;
+    assert!(
+        next_index <= index + 1,
+        "S{a}'s next entry gets index {next_index}, although the leader S{b} has had 2 s to replace \
+         its entries from index {index} on with a single one\n\
+         hint: does the leader repair its log without a further command, and is a conflicting \
+         entry removed with all entries after it (AppendEntries, 3)?"
+    );
+    Some(())
+}
+
+/// Lets `candidate` win a new term over a slow link, which is cut before it can repair the voter's
+/// log.
+fn elect_and_isolate(fixture: &Fixture, candidate: usize, voter: usize) -> Option<Leadership> {
+    let voter_term = fixture.term_of(voter);
+    fixture.isolate_all();
+    fixture.set_link(candidate, voter, slow_link(ms(20)));
+    wait_up_to(secs(5), || fixture.leads_after(candidate, voter_term))?;
+    fixture.isolate_all();
+    Leadership::of(fixture, candidate)
 }

@@ -123,8 +123,8 @@ fn check_indexes(fixture: &Fixture, last_index: u64, promised_indexes: &BTreeMap
 
 /// Leaders change while proposals and requests are stalled.
 ///
-/// Catches: a `propose`, a request or a commit that checks the role or the term, releases the lock,
-/// and then uses the log.
+/// Catches: under some seeds, a `propose`, a request or a commit that checks the role or the term,
+/// releases the lock, and then uses the log.
 #[test]
 fn elections_fit_into_a_stall_3b() {
     lab_test!(|| {

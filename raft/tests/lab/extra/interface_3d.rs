@@ -4,6 +4,7 @@
 
 mod failures;
 
+use raft::Index;
 use tester::{lab_test, run_time};
 
 use self::failures::{WrongSnapshotTerm, report_large_state, report_redelivery};
@@ -11,7 +12,7 @@ use super::persist_bytes::check_persist_bytes;
 use super::{BACKGROUND_SAVE, three_servers_with_snapshots};
 use crate::budgets::IDLE_BYTES;
 use crate::harness::{Fixture, holds_within, ms, secs};
-use crate::servers::{Cmd, SNAPSHOT_INTERVAL};
+use crate::servers::{Cmd, SNAPSHOT_INTERVAL, snapshot_index};
 
 /// The limit for the saved Raft state after a snapshot of the whole log.
 const MAX_STATE_BYTES: usize = 2000;
@@ -149,6 +150,31 @@ fn find_state_that_stays_large(fixture: &Fixture) -> Option<usize> {
         return None;
     }
     (0..fixture.n).find(|&server| is_large(server))
+}
+
+/// A service passes a snapshot that Raft's own covers, as it can when the leader's snapshot has
+/// overtaken it (requirement 2). The checks of every test notice if the saved snapshot shrinks.
+///
+/// Catches: a `snapshot` that takes every index for a new one.
+#[test]
+fn a_covered_snapshot_is_ignored_3d() {
+    lab_test!(|| {
+        let fixture = three_servers_with_snapshots("Test (3D): the service's snapshot is outdated");
+        let saved_snapshots = [(); 2].map(|()| {
+            for _ in 0..2 * SNAPSHOT_INTERVAL {
+                fixture.commit_on_all();
+            }
+            labrt::sleep(BACKGROUND_SAVE);
+            fixture.disk(0).read_snapshot()
+        });
+
+        // First the current one again, and then an older one.
+        for data in saved_snapshots.into_iter().rev().filter(|data| !data.is_empty()) {
+            fixture.raft(0).snapshot(Index::new(snapshot_index(&data)), data);
+        }
+        fixture.commit_on_all();
+        fixture.finish();
+    });
 }
 
 /// All servers have a large snapshot, and nothing happens (3B, requirement 11).

@@ -1,8 +1,8 @@
 //! Parts 3A to 3D: whatever happens in a term, a server has exactly one vote in it (§5.2).
 //!
-//! One server, the rival, sits out the beginning of a term on a slow clock. After some event, it
-//! runs for that term too. If a server has lost its vote in that event, the term gets a second
-//! leader, which the tester reports.
+//! One server, the rival, sits out the beginning of a term. After some event, it runs for that term
+//! too. If a server has lost its vote in that event, the term gets a second leader, which the
+//! tester reports.
 //!
 //! A scenario returns `None` if it cannot set up its situation, which is not a failure.
 
@@ -11,7 +11,7 @@ use tester::{Finding, Findings, TestOptions, lab_test, run_time, stall_tasks};
 use super::evidence::{ServerEvidence, server_name};
 use super::unopposed_candidates::run_unopposed;
 use super::{
-    commit_up_to_a_snapshot, play_scenario, replace_leader, restart_once, three_servers,
+    STALL, commit_up_to_a_snapshot, play_scenario, replace_leader, restart_once, three_servers,
     three_servers_with_snapshots,
 };
 use crate::harness::{
@@ -19,26 +19,48 @@ use crate::harness::{
     third_server, wait_up_to,
 };
 
-/// At this clock rate, a server starts no election for at least 3 s.
-const VERY_SLOW_CLOCK: u32 = NORMAL_CLOCK / 10;
-
-/// Makes the rival run for `term` now. Returns `None` if it is in that term already.
-fn run_late(fixture: &Fixture, rival: usize, term: u64) -> Option<()> {
-    if fixture.term_of(rival) >= term {
-        return None;
-    }
-    fixture.set_clock_rate(rival, NORMAL_CLOCK);
-    fixture.group().jump_clock(rival, ELECTION_TIMEOUT);
-    wait_up_to(secs(1), || fixture.term_of(rival) >= term)?;
-    labrt::sleep(heartbeats(2)); // for the replies
-    Some(())
+/// A follower that is cut off and paused, so that it stays in its term while its timer expires. It
+/// resumes at the latest when this is dropped.
+struct Rival<'a> {
+    fixture: &'a Fixture,
+    server: usize,
+    /// The term for which it will run.
+    next_term: u64,
 }
 
-/// Lets `winner` win the next term with the vote of `voter`, and returns that term.
-fn elect_without_the_rival(fixture: &Fixture, winner: usize, voter: usize) -> Option<u64> {
-    let next_term = fixture.term_of(winner) + 1;
-    fixture.set_clock_rate(third_server(winner, voter), VERY_SLOW_CLOCK);
-    run_unopposed(fixture, winner, voter).filter(|&term| term == next_term)
+impl<'a> Rival<'a> {
+    fn sit_out(fixture: &'a Fixture, server: usize) -> Rival<'a> {
+        for other in fixture.others::<2>(server) {
+            fixture.block_requests(server, other);
+            fixture.block_requests(other, server);
+        }
+        labrt::sleep(STALL); // so that no heartbeat waits for it
+        let next_term = fixture.term_of(server) + 1;
+        fixture.group().pause(server);
+        Rival { fixture, server, next_term }
+    }
+
+    /// Lets `winner` win the term that the rival sits out, with the vote of the third server.
+    fn elect(&self, winner: usize) -> Option<()> {
+        let term = run_unopposed(self.fixture, winner, third_server(winner, self.server))?;
+        (term == self.next_term).then_some(())
+    }
+
+    /// Lets the rival start its election, and waits for the replies.
+    fn run(self) -> Option<()> {
+        let Rival { fixture, server, next_term } = self;
+        fixture.group().jump_clock(server, ELECTION_TIMEOUT);
+        drop(self);
+        wait_up_to(secs(1), || fixture.term_of(server) >= next_term)?;
+        labrt::sleep(heartbeats(2));
+        Some(())
+    }
+}
+
+impl Drop for Rival<'_> {
+    fn drop(&mut self) {
+        self.fixture.group().resume(self.server);
+    }
 }
 
 /// A server has just entered a new term as a candidate, and the tasks that it starts are stalled. A
@@ -62,17 +84,17 @@ fn a_stalled_candidate_has_used_its_vote_3a() {
 fn ask_a_stalled_candidate(fixture: &Fixture) -> Option<()> {
     let voter = fixture.leader();
     let [candidate, rival] = fixture.others(voter);
-    let next_term = fixture.term_of(voter) + 1;
-    fixture.set_clock_rate(rival, SLOW_CLOCK);
+    let late = Rival::sit_out(fixture, rival);
+    labrt::sleep(ELECTION_TIMEOUT); // so that it runs as soon as it resumes
     fixture.isolate_all();
     fixture.allow_requests(candidate, voter);
     fixture.allow_requests(rival, candidate);
 
     // The stalls end before the rival asks, so that the handler of its request is not delayed.
     let stalling = stall_tasks("raft/src", 1, heartbeats(1));
-    wait_up_to(secs(2), || fixture.term_of(candidate) >= next_term)?;
+    wait_up_to(secs(2), || fixture.term_of(candidate) >= late.next_term)?;
     drop(stalling);
-    run_late(fixture, rival, next_term)
+    late.run()
 }
 
 /// The winner and its voter are cut off from each other for a while, and then asked by the rival.
@@ -83,7 +105,7 @@ fn ask_a_stalled_candidate(fixture: &Fixture) -> Option<()> {
 fn a_winner_keeps_its_vote_3a() {
     lab_test!(|| {
         let fixture = three_servers("Test (3A): a rival asks the winner and its voter");
-        for silence_ms in (0..1200).step_by(150) {
+        for silence_ms in (0..1200).step_by(100) {
             let _ = ask_after_a_silence(&fixture, silence_ms);
             fixture.reset_clocks();
             fixture.heal();
@@ -96,14 +118,15 @@ fn a_winner_keeps_its_vote_3a() {
 fn ask_after_a_silence(fixture: &Fixture, silence_ms: u64) -> Option<()> {
     let voter = fixture.leader();
     let [winner, rival] = fixture.others(voter);
-    let term = elect_without_the_rival(fixture, winner, voter)?;
+    let late = Rival::sit_out(fixture, rival);
+    late.elect(winner)?;
     fixture.isolate_all();
     labrt::sleep(ms(silence_ms));
 
     // The voter may be in a later term by now, so its reply comes second.
     fixture.allow_requests(rival, winner);
     fixture.set_link(rival, voter, slow_link(ms(30)));
-    run_late(fixture, rival, term)
+    late.run()
 }
 
 /// A server refuses a candidate with an outdated log, and adopts its term. It has not voted in that
@@ -122,12 +145,12 @@ fn a_refusal_uses_up_no_vote_3b() {
 fn ask_after_a_refusal(fixture: &Fixture) -> Option<()> {
     let voter = fixture.leader();
     let [outdated, rival] = fixture.others(voter);
-    let term = fixture.term_of(voter) + 1;
     fixture.partition(&[&[outdated]]);
     let index = fixture.propose_many(voter, 1)?;
     wait_up_to(secs(1), || fixture.peers.last_applied(rival) >= index)?;
 
-    fixture.set_clock_rate(rival, VERY_SLOW_CLOCK);
+    let late = Rival::sit_out(fixture, rival);
+    let term = late.next_term;
     fixture.isolate_all();
     fixture.allow_requests(outdated, voter);
     wait_up_to(secs(2), || fixture.term_of(voter) >= term)?;
@@ -136,7 +159,7 @@ fn ask_after_a_refusal(fixture: &Fixture) -> Option<()> {
     fixture.set_clock_rate(voter, SLOW_CLOCK);
     fixture.block_requests(outdated, voter);
     fixture.allow_requests(rival, voter);
-    run_late(fixture, rival, term)?;
+    late.run()?;
 
     let is_follower = !fixture.peers.is_candidate(voter) && !fixture.is_leader(voter);
     if fixture.term_of(voter) != term || fixture.term_of(rival) != term || !is_follower {
@@ -186,7 +209,8 @@ fn ask_after_a_restart(fixture: &Fixture, winner: usize) -> Option<()> {
         return None;
     }
     let rival = third_server(winner, voter);
-    let term = elect_without_the_rival(fixture, winner, voter)?;
+    let late = Rival::sit_out(fixture, rival);
+    late.elect(winner)?;
 
     fixture.isolate_all();
     for server in [winner, voter] {
@@ -195,7 +219,7 @@ fn ask_after_a_restart(fixture: &Fixture, winner: usize) -> Option<()> {
         fixture.set_clock_rate(server, SLOW_CLOCK);
         fixture.allow_requests(rival, server);
     }
-    run_late(fixture, rival, term)
+    late.run()
 }
 
 /// The voter lags behind, and gets a snapshot and an entry from the winner. The rival's log is as
@@ -214,7 +238,7 @@ fn a_snapshot_does_not_free_the_vote_3d() {
 fn ask_after_a_snapshot(fixture: &Fixture) -> Option<()> {
     let rival = fixture.leader();
     let [winner, voter] = fixture.others(rival);
-    fixture.set_clock_rate(voter, VERY_SLOW_CLOCK);
+    fixture.set_clock_rate(voter, NORMAL_CLOCK / 10); // so that it starts no election
     fixture.partition(&[&[voter]]);
     commit_up_to_a_snapshot(fixture, rival)?;
     let index = fixture.propose_many(rival, 1)?;
@@ -224,9 +248,10 @@ fn ask_after_a_snapshot(fixture: &Fixture) -> Option<()> {
     fixture.isolate_all();
     fixture.shut_down(rival);
     fixture.restart(rival);
-    let term = elect_without_the_rival(fixture, winner, voter)?;
+    let late = Rival::sit_out(fixture, rival);
+    late.elect(winner)?;
     wait_up_to(secs(1), || fixture.peers.last_applied(voter) >= index)?;
 
     fixture.allow_requests(rival, voter);
-    run_late(fixture, rival, term)
+    late.run()
 }
