@@ -69,8 +69,8 @@ fn elections_do_not_wait_for_blocked_calls_3a() {
     });
 }
 
-/// The deciding vote arrives at about the time when the candidate's timer expires, and its tasks are
-/// stalled. It may start the next election or become leader, but a leader starts no election
+/// The deciding vote arrives at about the time when the candidate's timer expires, and its tasks
+/// are stalled. It may start the next election or become leader, but a leader starts no election
 /// (requirement 3).
 ///
 /// Catches: a timer that is found expired, and an election that starts after the lock was released.

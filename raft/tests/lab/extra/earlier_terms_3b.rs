@@ -132,8 +132,8 @@ fn replace_an_entry_before_a_later_one(fixture: &Fixture) -> Option<()> {
     let next_index = fixture.propose(a, &random_command())?.index;
     assert!(
         next_index <= index + 1,
-        "S{a}'s next entry gets index {next_index}, although the leader S{b} has had 2 s to replace \
-         its entries from index {index} on with a single one\n\
+        "S{a}'s next entry gets index {next_index}, although the leader S{b} has had 2 s to \
+         replace its entries from index {index} on with a single one\n\
          hint: does the leader repair its log without a further command, and is a conflicting \
          entry removed with all entries after it (AppendEntries, 3)?"
     );

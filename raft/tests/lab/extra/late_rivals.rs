@@ -59,7 +59,7 @@ impl<'a> Rival<'a> {
 
 impl Drop for Rival<'_> {
     fn drop(&mut self) {
-        self.fixture.group().resume(self.server);
+        let _ = self.fixture.group().node(self.server).resume();
     }
 }
 

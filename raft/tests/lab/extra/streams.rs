@@ -224,8 +224,8 @@ enum Sequel {
 
 /// Links fail during a stream.
 ///
-/// Catches: entries that wait for a blocked call, and a commit or a follower's repair that waits for
-/// the next command.
+/// Catches: entries that wait for a blocked call, and a commit or a follower's repair that waits
+/// for the next command.
 #[test]
 fn a_stream_survives_lost_messages_3b() {
     lab_test!(|| {
