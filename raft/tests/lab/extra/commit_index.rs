@@ -9,7 +9,10 @@ use std::time::Duration;
 use labrpc::LinkFaults;
 use tester::lab_test;
 
-use super::{play_scenario, replace_leader, three_servers, three_servers_with_snapshots};
+use super::{
+    commit_up_to_a_snapshot, play_scenario, replace_leader, three_servers,
+    three_servers_with_snapshots,
+};
 use crate::harness::{
     Fixture, NORMAL_CLOCK, SLOW_CLOCK, delayed_requests, heartbeats, holds_within, ms,
     random_command, secs, slow_link, third_server, wait_up_to,
@@ -154,6 +157,34 @@ fn repair_the_end_of_a_long_log(fixture: &Fixture) -> Option<()> {
         let index = fixture.propose_many(first, BATCH_SIZE)?;
         wait_up_to(secs(2), || fixture.count_applied(index) == 3)?;
     }
+    repair_a_wrong_entry(fixture, first)
+}
+
+/// Like the previous test, with a wrong entry directly after a snapshot, or a little later. The
+/// conflicting term reaches back into the snapshots of both servers (3D, requirement 9).
+///
+/// Catches: a search for the start of that term that takes an index for a position, or that runs
+/// past the start of the log.
+#[test]
+fn a_conflict_after_a_snapshot_is_repaired_3d() {
+    lab_test!(|| {
+        let fixture = three_servers_with_snapshots("Test (3D): a wrong entry after a snapshot");
+        for shared_entries in [0, 2] {
+            play_scenario(&fixture, |fixture| {
+                let first = fixture.leader();
+                let index = commit_up_to_a_snapshot(fixture, first)? + shared_entries;
+                fixture.try_propose_many(first, shared_entries)?;
+                wait_up_to(secs(1), || fixture.count_applied(index) == 3)?;
+                repair_a_wrong_entry(fixture, first)
+            });
+        }
+        fixture.commit_on_all();
+        fixture.finish();
+    });
+}
+
+/// Gives the `first` leader an entry that nobody else has, and lets a later one back up over it.
+fn repair_a_wrong_entry(fixture: &Fixture, first: usize) -> Option<()> {
     fixture.partition(&[&[first]]);
     fixture.propose(first, &random_command())?;
 

@@ -13,7 +13,7 @@ use labrt::channel::Receiver;
 use raft::{ApplyMsg, Command, Index, Raft};
 use tester::{Finding, Findings, OnNode, ServerName, ServiceChecks, run_time};
 
-use super::{Cmd, Delivery, Peer, Peers, Snapshot, is_snapshot_index};
+use super::{Cmd, Delivery, Peer, Peers, Snapshot, is_snapshot_index, snapshot_index};
 use crate::causes::{self, Applied};
 
 /// The service of peer `me`, from one start of that peer until its Raft closes the apply channel.
@@ -123,6 +123,9 @@ impl Service<'_> {
         if let Some(peer) = self.peers.list.lock().get_mut(self.me)
             && peer.incarnation == self.incarnation
         {
+            if let ApplyMsg::Command { index, .. } = message {
+                hint_at_a_race_with_a_snapshot(peer, index.get());
+            }
             peer.deliveries.push(Delivery { index: message.index().get(), at: run_time() });
         }
 
@@ -217,6 +220,28 @@ impl Service<'_> {
     }
 }
 
+/// Gives a hint if the command at `index` and a snapshot from the leader are out of order.
+fn hint_at_a_race_with_a_snapshot(peer: &Peer, index: u64) {
+    if index == peer.last_applied + 1 || peer.deliveries.is_empty() {
+        return;
+    }
+
+    let is_covered = peer.delivered_snapshot.is_some_and(|(last_index, _)| index <= last_index);
+    if is_covered {
+        Findings::of_run().hint_unless_explained(
+            "a delivered snapshot covers this command. Does a single task deliver both snapshots \
+             and commands, and does it continue after the snapshot's last index?",
+        );
+    } else if peer.disk.is_instant()
+        && snapshot_index(&peer.disk.read_snapshot()) > peer.last_applied
+    {
+        Findings::of_run().hint_unless_explained(
+            "the server has saved a snapshot that its service has not received. Is that snapshot \
+             delivered before any later command, by the same task?",
+        );
+    }
+}
+
 /// Decodes the bytes that Raft has delivered, which must be a command of the tests.
 fn decode_command(me: usize, index: u64, bytes: &[u8]) -> Result<Cmd, String> {
     if bytes.is_empty() {
@@ -287,7 +312,9 @@ pub(super) fn restore_snapshot(
         && index != snapshot.last
     {
         return Err(format!(
-            "snapshot delivered for index {index}, but it was taken at {}",
+            "snapshot delivered for index {index}, but it was taken at {}\n\
+             hint: do the index and the bytes come from the same call of `snapshot`? Are they \
+             stored together, and read under the same lock?",
             snapshot.last
         ));
     }
