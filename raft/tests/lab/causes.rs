@@ -130,8 +130,8 @@ pub fn record_conflict(index: u64, first: &Applied, second: &Applied, conflict: 
     Findings::of_run().record_violation(finding);
 }
 
-/// The number of times in a simulated run that a command had to be proposed again, although some
-/// server had delivered it. That is no failure, but each time costs seconds.
+/// The number of times in a simulated run that a command was not delivered in time, and had to be
+/// proposed again. That is no failure, but each time costs seconds.
 #[derive(Default)]
 pub struct LateDeliveries(AtomicU32);
 
@@ -152,9 +152,9 @@ impl LateDeliveries {
             && let count @ LateDeliveries::SUSPICIOUS.. = late.0.swap(0, Ordering::Relaxed)
         {
             Findings::of_run().hint_unless_explained(format!(
-                "{count} times, a server took more than 2 s to deliver a command that another had \
-                 delivered. Does the leader wait for the end of a lost call, which can block for \
-                 7 s, before it sends entries or a snapshot again?"
+                "{count} times, a command had to be proposed again after 2 s. Does the leader wait \
+                 for the end of a lost call, which can block for 7 s, before it sends entries or a \
+                 snapshot again?"
             ));
         }
     }

@@ -29,6 +29,7 @@ pub use self::commands::{Proposal, random_command};
 pub use self::faults::{FAST_CLOCK, NORMAL_CLOCK, SLOW_CLOCK, delayed_requests, slow_link};
 pub use self::killed_disk::KilledDisk;
 pub use self::time::{ELECTION_TIMEOUT, heartbeats, holds_within, ms, poll, secs, wait_up_to};
+use crate::causes::LateDeliveries;
 use crate::servers::{Cmd, Peers, Snapshots};
 
 /// The index of the first entry of a log.
@@ -107,6 +108,7 @@ impl Fixture {
     pub fn finish(&self) {
         self.peers.check_error();
         self.peers.history.report();
+        LateDeliveries::maybe_explain_time_limit();
         self.cluster.end();
         self.cluster.cleanup();
         self.peers.check_error();

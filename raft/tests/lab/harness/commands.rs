@@ -131,9 +131,7 @@ impl Fixture {
             if self.is_applied_in_time(index, command, expected) {
                 return index;
             }
-            if self.applied_command(index).as_ref() == Some(command) {
-                LateDeliveries::count();
-            }
+            LateDeliveries::count();
             assert!(
                 retry,
                 "no agreement: {expected} servers have not applied index {index} within 2 s; {}",
