@@ -71,7 +71,7 @@ fn replace_first_of_two_entries(fixture: &Fixture) -> Option<()> {
 /// entries in their place. Each message takes 20 ms, so the new leader has no time to send the
 /// entries one by one.
 ///
-/// Catches: conflicting entries that are kept, or committed.
+/// Catches: conflicting entries that are kept.
 #[test]
 fn a_long_wrong_log_is_repaired_soon_3b() {
     const ENTRIES: u64 = 100;
@@ -192,12 +192,15 @@ pub fn check_stays_a_follower(
     // Three seconds cover several election timeouts.
     let term = |server| fixture.term_of(server);
     let before = term(leader);
+    // Even on its slow clock, the follower may have timed out while it was cut off. It then rightly
+    // ignores the leader's requests.
+    let was_in_term = term(follower) <= before;
     let requests_before = fixture.requests_received(follower);
     labrt::sleep(secs(3));
     let requests = fixture.requests_received(follower) - requests_before;
 
     // If the leader's term has changed too, the follower may only have adopted it.
-    let has_started_election = term(leader) == before && term(follower) > before;
+    let has_started_election = was_in_term && term(leader) == before && term(follower) > before;
     if has_started_election {
         assert!(
             requests > 0,

@@ -1,17 +1,21 @@
-//! Parts 3B and 3D: a follower gets a request whose entries go beyond the leader's commit index
-//! (AppendEntries, step 5).
+//! Parts 3B and 3D: a request ends before or after the leader's commit index, or before the end of
+//! its log. It commits only what it has checked (AppendEntries, step 5, and Figure 2, Leaders).
 //!
 //! A scenario returns `None` if it cannot set up its situation, which is not a failure. After each
 //! attempt, `try_scenario` restores the links and checks that all servers can still commit.
 
 use std::time::Duration;
 
+use labrpc::LinkFaults;
 use tester::lab_test;
 
-use super::three_servers_with_snapshots;
+use super::{
+    commit_up_to_a_snapshot, play_scenario, replace_leader, three_servers,
+    three_servers_with_snapshots,
+};
 use crate::harness::{
-    Fixture, NORMAL_CLOCK, delayed_requests, heartbeats, ms, random_command, secs, slow_link,
-    wait_up_to,
+    Fixture, NORMAL_CLOCK, SLOW_CLOCK, delayed_requests, heartbeats, holds_within, ms,
+    random_command, secs, slow_link, third_server, wait_up_to,
 };
 
 /// One request tells a follower of a committed entry, and brings a second entry, which only two of
@@ -43,6 +47,165 @@ fn send_commit_with_new_entry(fixture: &Fixture) -> Option<()> {
     fixture.partition(&[&[leader, follower]]);
     labrt::sleep(heartbeats(3));
     fixture.no_agreement(index);
+    Some(())
+}
+
+/// A follower confirms one entry several times, over a slow link. Before the replies arrive, the
+/// leader appends further entries that reach nobody.
+///
+/// Catches: a matchIndex that is set to the end of the leader's present log, or that grows with
+/// each reply by the number of its entries.
+#[test]
+fn replies_confirm_no_later_entries_3b() {
+    lab_test!(|| {
+        let fixture = three_servers("Test (3B): the log grows before the replies arrive");
+        play_scenario(&fixture, append_before_the_replies);
+        fixture.finish();
+    });
+}
+
+/// Returns `None` if the leader changes.
+fn append_before_the_replies(fixture: &Fixture) -> Option<()> {
+    let leader = fixture.leader();
+    let follower = fixture.next_server(leader);
+    fixture.isolate_all();
+    fixture.set_clock_rate(follower, SLOW_CLOCK); // so that it starts no election
+
+    // A heartbeat repeats the entry within one round trip.
+    let slow = slow_link(ms(100));
+    fixture.set_link(leader, follower, slow.clone());
+    fixture.propose(leader, &random_command())?;
+    labrt::sleep(ms(180));
+    fixture.set_link(leader, follower, LinkFaults { cut_requests: true, ..slow });
+
+    let index = fixture.propose(leader, &random_command())?.index;
+    if holds_within(heartbeats(4), || fixture.count_applied(index) > 0) {
+        tester::violation!(
+            "S{leader} has committed entry {index} without a majority: no request with that entry \
+             has reached a follower\n\
+             hint: is matchIndex set to prevLogIndex plus the number of entries, both taken from \
+             the request that the reply belongs to?"
+        );
+    }
+    Some(())
+}
+
+/// A new leader reaches only a follower with an empty log, which rejects several requests at once.
+/// The other two servers then commit another entry, so the services fail the test if that leader
+/// has delivered its own.
+///
+/// Catches: a rejection that counts as a success once `nextIndex` can fall no further.
+#[test]
+fn rejections_confirm_no_entries_3b() {
+    lab_test!(|| {
+        let fixture = three_servers("Test (3B): several rejections of an empty log");
+        let _ = reject_with_an_empty_log(&fixture);
+        fixture.finish();
+    });
+}
+
+/// Returns `None` if an unexpected server leads.
+fn reject_with_an_empty_log(fixture: &Fixture) -> Option<()> {
+    let first = fixture.leader();
+    let [second, empty] = fixture.others(first);
+    fixture.set_clock_rate(empty, NORMAL_CLOCK / 10); // so that it starts no election
+    fixture.partition(&[&[empty]]);
+    let index = fixture.propose_many(first, 2)?;
+    wait_up_to(secs(1), || fixture.peers.last_applied(second) >= index)?;
+
+    // The link is cut before the first rejection arrives.
+    fixture.isolate_all();
+    let slow = slow_link(ms(100));
+    fixture.set_link(second, empty, slow.clone());
+    wait_up_to(secs(3), || fixture.is_leader(second))?;
+    fixture.propose(second, &random_command())?;
+    labrt::sleep(ms(180));
+    fixture.set_link(second, empty, LinkFaults { cut_requests: true, ..slow });
+    labrt::sleep(heartbeats(3));
+
+    fixture.reset_clocks();
+    fixture.disconnect(second);
+    fixture.heal();
+    fixture.commit_on_majority();
+    Some(())
+}
+
+/// A deposed leader has one wrong entry, after more than a thousand right ones of the same term. A
+/// leader that backs up over that whole term may send a request that ends before the wrong entry,
+/// with a commit index beyond it. The services fail the test if that entry is delivered.
+///
+/// Catches: a follower that commits up to the end of its own log, if requests carry a limited
+/// number of entries or heartbeats carry none.
+#[test]
+fn a_follower_commits_only_what_a_request_has_checked_3b() {
+    lab_test!(|| {
+        let fixture = three_servers("Test (3B): a wrong entry at the end of a long log");
+        play_scenario(&fixture, repair_the_end_of_a_long_log);
+        fixture.commit_on_all();
+        fixture.finish();
+    });
+}
+
+/// Returns `None` if an unexpected server leads.
+fn repair_the_end_of_a_long_log(fixture: &Fixture) -> Option<()> {
+    /// Together they exceed the usual limits for a request, up to 1,024 entries.
+    const BATCHES: u64 = 21;
+    const BATCH_SIZE: u64 = 50;
+
+    let first = fixture.leader();
+    for _ in 0..BATCHES {
+        let index = fixture.propose_many(first, BATCH_SIZE)?;
+        wait_up_to(secs(2), || fixture.count_applied(index) == 3)?;
+    }
+    repair_a_wrong_entry(fixture, first)
+}
+
+/// Like the previous test, with a wrong entry directly after a snapshot, or a little later. The
+/// conflicting term reaches back into the snapshots of both servers (3D, requirement 9).
+///
+/// Catches: a search for the start of that term that takes an index for a position, or that runs
+/// past the start of the log.
+#[test]
+fn a_conflict_after_a_snapshot_is_repaired_3d() {
+    lab_test!(|| {
+        let fixture = three_servers_with_snapshots("Test (3D): a wrong entry after a snapshot");
+        for shared_entries in [0, 2] {
+            play_scenario(&fixture, |fixture| {
+                let first = fixture.leader();
+                let index = commit_up_to_a_snapshot(fixture, first)? + shared_entries;
+                fixture.try_propose_many(first, shared_entries)?;
+                wait_up_to(secs(1), || fixture.count_applied(index) == 3)?;
+                repair_a_wrong_entry(fixture, first)
+            });
+        }
+        fixture.commit_on_all();
+        fixture.finish();
+    });
+}
+
+/// Gives the `first` leader an entry that nobody else has, and lets a later one back up over it.
+fn repair_a_wrong_entry(fixture: &Fixture, first: usize) -> Option<()> {
+    fixture.partition(&[&[first]]);
+    fixture.propose(first, &random_command())?;
+
+    // The others commit another entry at that index, and one of them is elected after that.
+    let second = replace_leader(fixture, first)?;
+    let third = third_server(first, second);
+    let index = fixture.propose(second, &random_command())?.index;
+    wait_up_to(secs(1), || fixture.peers.last_applied(third) >= index)?;
+    fixture.isolate_all();
+    let slow = slow_link(ms(15));
+    fixture.set_link(third, first, slow.clone());
+    wait_up_to(secs(5), || fixture.is_leader(third))?;
+
+    // The immediate retry after each rejection is lost, so that a heartbeat arrives first.
+    for _ in 0..4 {
+        let requests_before = fixture.requests_received(first);
+        wait_up_to(secs(1), || fixture.requests_received(first) > requests_before)?;
+        fixture.set_link(third, first, LinkFaults { cut_requests: true, ..slow.clone() });
+        labrt::sleep(ms(50));
+        fixture.set_link(third, first, slow.clone());
+    }
     Some(())
 }
 
