@@ -1,108 +1,91 @@
-//! The clerk of the tests of 4B and 4C, which compares each result with the call's requests.
+//! The clerk of the tests of 4B and 4C, which compares each call with the guide's rules for clerks.
 //!
-//! A linearizability check cannot blame a clerk that is merely too cautious. So [`CheckedClerk`]
-//! wraps the solution's clerk, and an [`ObservedEnd`] on each connection notes what it sent and
-//! got. A *rejection* is `ErrNoKey` or `ErrVersion`: a final answer, which must end the call.
-//!
-//! ```text
-//!   test ─▶ CheckedClerk ─▶ the solution's clerk ─▶ ObservedEnd ─▶ server
-//!                └── resets and checks ─▶ CallRecord ◀─ updates ─┘
-//! ```
+//! A linearizability check cannot blame a clerk that is merely slow or too cautious, and blames a
+//! careless one only if it is unlucky. So [`CheckedClerk`] wraps the solution's clerk, and checks
+//! the record of each [`Call`]. The numbers below are those of the requirements of 4B. An *answer*
+//! is a result of the state machine, and a *rejection* is the answer `ErrNoKey` or `ErrVersion`.
 //!
 //! A mistake becomes a [`Finding`], which has the broken rule and the steps for the failure report.
 
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use kvapi::{Error, Get, GetReply, Put, PutReply, Version};
+use kvapi::{Error, Get, GetReply, Put, PutArgs, PutReply, Version};
 use kvraft::versioned;
-use labrpc::{Answer, ClientEnd, Method, Request, Transport};
+use labrpc::{ClientEnd, Method};
 use labrt::Instant;
 use tester::{Client, Finding, Findings, run_time};
 
 use super::Found;
+use super::call_record::{Attempt, Call, Penalty, Protocol, Recorder, Reply, STALL_TIME};
 
-/// The number of requests after which a call is suspected of ignoring its answer. Few calls send so
-/// many, so few replies have to be decoded.
-const MANY_REQUESTS: usize = 20;
+/// The longest pause that the guide allows.
+const MAX_PAUSE: Duration = Duration::from_millis(100);
 
-/// The number of further rejections after which the suspicion becomes a finding.
-const MAX_IGNORED_REJECTIONS: usize = 20;
+/// A clerk must wait 500 ms for a reply. It may start that timer a little before it sends.
+const MIN_WAIT: Duration = Duration::from_millis(440);
 
-/// Only replies that come this quickly count as ignored. A clerk may have given up on later ones.
-const PROMPT_REPLY: Duration = Duration::from_millis(400);
-
-/// The guide allows a call to miss its deadline by this much.
-const DEADLINE_SLACK: Duration = Duration::from_millis(200);
-
-/// A clerk of the versioned service that fails the test if a call gives up before its deadline
-/// (4B, requirement 3), or returns `ErrMaybe` although the outcome is certain (requirement 5). The
-/// check of the history would accept both as unknown outcomes.
+/// A clerk of the versioned service whose calls are checked.
 ///
-/// It also explains a call that never returns because the clerk ignores the answer.
+/// It fails any test if a call gives up before its deadline, or returns `ErrMaybe` after a single
+/// request. The other rules have the test's [`Penalty`].
 pub struct CheckedClerk {
     clerk: versioned::Clerk,
-    /// The name of the clerk's node in a failure report.
-    node: String,
-    record: Arc<parking_lot::Mutex<CallRecord>>,
+    servers: usize,
+    recorder: Recorder,
+    /// The previous call, if it has returned an answer, so that the clerk knows the leader.
+    answered_call: parking_lot::Mutex<Option<Call>>,
 }
 
 impl CheckedClerk {
     /// Creates the solution's clerk for these `servers`, which `client` reaches.
     pub fn new(client: &Client, servers: Vec<ClientEnd>) -> CheckedClerk {
-        let node = format!("client-{}", client.number());
-        let record = Arc::default();
-        let observe = |end| {
-            ClientEnd::new(Arc::new(ObservedEnd {
-                end,
-                node: node.clone(),
-                record: Arc::clone(&record),
-                findings: Findings::of_run(),
-            }))
-        };
-
-        let clerk = versioned::Clerk::new(servers.into_iter().map(observe).collect());
-        CheckedClerk { clerk: clerk.expect("there are servers"), node, record }
+        let protocol = Protocol { read_reply, check_open_call: ignored_answers };
+        let (recorder, ends) = Recorder::new(client, servers, protocol);
+        let servers = ends.len();
+        let clerk = versioned::Clerk::new(ends).expect("there are servers");
+        CheckedClerk { clerk, servers, recorder, answered_call: parking_lot::Mutex::default() }
     }
 
-    /// Makes a call, and fails the test unless its requests and its duration justify its result.
-    fn call_and_check<T>(
-        &self,
-        method: &str,
-        key: &str,
-        deadline: Instant,
-        call: impl FnOnce() -> Result<T, Error>,
-    ) -> Result<T, Error> {
-        let began = run_time();
-        let is_endless = deadline == labrpc::NEVER;
-        let this_call =
-            CallRecord { key: key.to_owned(), began, is_endless, ..CallRecord::default() };
-        let previous_call = std::mem::replace(&mut *self.record.lock(), this_call);
-
-        let result = call();
-        let timed_out = matches!(result, Err(Error::TimedOut));
-        self.record.lock().is_answered = !timed_out;
+    /// Checks the call that has just returned, with this `error` if any. `put` has the arguments of
+    /// a Put.
+    fn check(&self, error: Option<Error>, put: Option<PutArgs>) {
+        let Some(call) = self.recorder.end() else { return };
+        let previous = self.answered_call.lock().take();
+        let knows_leader = previous.is_some();
 
         // Only a clerk that knew the leader can be blamed for `ErrMaybe`. Any other may be about to
         // ask all servers concurrently, and would then be right to doubt the first reply.
-        let knows_leader = previous_call.is_answered;
-        if knows_leader && matches!(result, Err(Error::Maybe)) {
-            let finding = self.record.lock().needless_maybe_finding(&self.node);
-            if let Some(finding) = finding {
-                Findings::of_run().fail(finding);
-            }
+        let fatal_finding = match error {
+            Some(Error::TimedOut) => call.early_timeout(),
+            Some(Error::Maybe) if knows_leader => needless_maybe(&call),
+            _ => None,
+        };
+        if let Some(finding) = fatal_finding {
+            Findings::of_run().fail(finding);
         }
 
-        if timed_out && deadline - labrt::now() > DEADLINE_SLACK {
-            Findings::of_run().fail(early_timeout_finding(&self.node, method, began));
+        let finding = unfounded_result(&call, error, put)
+            .or_else(|| call.missed_deadline())
+            .or_else(|| forgotten_leader(&call, previous.as_ref()?))
+            .or_else(|| short_wait(&call, knows_leader))
+            .or_else(|| long_pause(&call))
+            .or_else(|| missing_pause(&call, self.servers));
+        if let Some(finding) = finding {
+            Penalty::impose(finding);
         }
-        result
+
+        if error != Some(Error::TimedOut) {
+            *self.answered_call.lock() = Some(call);
+        }
     }
 }
 
 impl kvapi::Clerk for CheckedClerk {
     fn get_until(&self, deadline: Instant, key: &str) -> Found {
-        self.call_and_check("get_until", key, deadline, || self.clerk.get_until(deadline, key))
+        self.recorder.begin("Get", key, deadline);
+        let found = self.clerk.get_until(deadline, key);
+        self.check(found.as_ref().err().copied(), None);
+        found
     }
 
     fn put_until(
@@ -112,176 +95,271 @@ impl kvapi::Clerk for CheckedClerk {
         value: &str,
         version: Version,
     ) -> Result<(), Error> {
-        let put = || self.clerk.put_until(deadline, key, value, version);
-        self.call_and_check("put_until", key, deadline, put)
+        self.recorder.begin("Put", key, deadline);
+        let result = self.clerk.put_until(deadline, key, value, version);
+        let args = PutArgs { key: key.to_owned(), value: value.to_owned(), version };
+        self.check(result.err(), Some(args));
+        result
     }
 }
 
-/// The finding for a call that has just timed out, although it had time left.
-fn early_timeout_finding(node: &str, method: &str, began: Duration) -> Finding {
-    let took = (run_time() - began).as_millis();
-    let observed = format!(
-        "`{method}` returns ErrTimedOut after {took} ms, more than {} ms before its deadline",
-        DEADLINE_SLACK.as_millis()
-    );
-    Finding::new("a clerk retries until its deadline", observed)
-        .not_safety()
-        .nodes([node])
-        .step(began, [node], format!("{node} calls `{method}`"))
-        .step(run_time(), [node], "the call returns ErrTimedOut, although it has time left")
-        .hint("does the clerk limit its attempts, or pass on the timeout of a server?")
-}
-
-/// What has been observed of a clerk's latest call.
-#[derive(Default)]
-struct CallRecord {
-    key: String,
-    began: Duration,
-    /// Whether it has no deadline, so that only an answer can end it.
-    is_endless: bool,
-    /// Whether it has returned an answer.
-    is_answered: bool,
-    /// The number of requests that it has sent, to all servers together.
-    requests: usize,
-    /// When the first request of a Put was answered with `ErrVersion`. Each call has a cell of its
-    /// own, so that a late reply cannot change the record of the next call.
-    first_rejected_at: Arc<OnceLock<Duration>>,
-    /// The times at which the state machine's rejection has reached the clerk.
-    rejections: Vec<Duration>,
-    /// The finding, once there have been too many rejections.
-    finding: Option<Finding>,
-}
-
-impl CallRecord {
-    /// The finding for a call that keeps sending `method` although the answer is `error`.
-    fn ignored_answer_finding(&self, node: &str, method: &str, error: Error) -> Finding {
-        let call_text = format!("{method}({:?})", self.key);
-        let times = self.rejections.len();
-        let observed = format!(
-            "servers have answered {call_text} with {error} at least {times} times, but the clerk \
-             keeps sending it"
-        );
-        Finding::new("a clerk returns the answer of the state machine", observed)
-            .not_safety()
-            .nodes([node])
-            .step(self.began, [node], format!("{node} calls {call_text}"))
-            .step(self.rejections[0], [node], format!("it gets {error}, and asks again"))
-            .step(run_time(), [node], format!("it has sent {} requests", self.requests))
-            .hint("only `WrongLeader` and a missing reply are reasons to retry")
-    }
-
-    /// The finding for a Put that has returned `ErrMaybe`, if its only request was rejected.
-    fn needless_maybe_finding(&self, node: &str) -> Option<Finding> {
-        if self.requests != 1 {
-            return None;
-        }
-        let rejected_at = *self.first_rejected_at.get()?;
-
-        let call_text = format!("Put({:?})", self.key);
-        let observed = format!(
-            "{call_text} returns ErrMaybe, although the clerk sent one request, and its reply was \
-             ErrVersion"
-        );
-        let finding = Finding::new("only a repeated Put returns ErrMaybe", observed)
-            .not_safety()
-            .nodes([node])
-            .step(self.began, [node], format!("{node} calls {call_text}"))
-            .step(rejected_at, [node], "its only request is answered with ErrVersion")
-            .step(run_time(), [node], "the call returns ErrMaybe")
-            .hint("how does the clerk know whether this call has sent its Put before?");
-        Some(finding)
-    }
-}
-
-/// The client end from a [`CheckedClerk`] to one server.
-struct ObservedEnd {
-    end: ClientEnd,
-    node: String,
-    /// The simulator does not know this lock, so it is never held during a call into the network.
-    record: Arc<parking_lot::Mutex<CallRecord>>,
-    findings: Findings,
-}
-
-impl Transport for ObservedEnd {
-    fn send(&self, request: Request, answer: Answer) {
-        let mut record = self.record.lock();
-        record.requests += 1;
-        let request_number = record.requests;
-        let first_rejected_at = Arc::clone(&record.first_rejected_at);
-        // A call that ignores its answer and has no deadline would hang, so it is stopped here.
-        let fatal_finding = if record.is_endless { record.finding.clone() } else { None };
-        drop(record);
-
-        if let Some(finding) = fatal_finding {
-            self.findings.fail(finding);
-        }
-
-        // Only two kinds of reply are decoded: the first to a Put, which may make its outcome
-        // certain, and those to a call that has sent suspiciously many requests.
-        if request_number == 1 && request.method == Put::METHOD {
-            self.forward_watching_errors(request, answer, move |error| {
-                if error == Error::Version {
-                    first_rejected_at.get_or_init(run_time);
-                }
-            });
-        } else if request_number > MANY_REQUESTS {
-            self.forward_counting_rejections(request, answer);
-        } else {
-            self.end.forward(request, answer);
-        }
-    }
-}
-
-impl ObservedEnd {
-    /// Forwards a request, and records a finding once the clerk has ignored too many rejections.
-    fn forward_counting_rejections(&self, request: Request, answer: Answer) {
-        let record = Arc::clone(&self.record);
-        let node = self.node.clone();
-        let findings = self.findings.clone();
-        let method = request.method;
-        let sent_at = run_time();
-
-        self.forward_watching_errors(request, answer, move |error| {
-            let is_prompt = run_time() < sent_at + PROMPT_REPLY;
-            if !is_prompt || !matches!(error, Error::NoKey | Error::Version) {
-                return;
-            }
-
-            let mut record = record.lock();
-            record.rejections.push(run_time());
-            if record.rejections.len() == MAX_IGNORED_REJECTIONS {
-                let finding = record.ignored_answer_finding(&node, method, error);
-                record.finding = Some(finding.clone());
-                findings.record(finding);
-            }
-        });
-    }
-
-    /// Forwards a request. If the reply is an error, `on_error` sees it before the clerk does.
-    fn forward_watching_errors(
-        &self,
-        request: Request,
-        answer: Answer,
-        on_error: impl FnOnce(Error) + Send + 'static,
-    ) {
-        let method = request.method;
-        let on_reply = move |outcome: Result<Vec<u8>, _>, refusal| {
-            if let Ok(reply) = &outcome
-                && let Some(error) = error_in_reply(method, reply)
-            {
-                on_error(error);
-            }
-            answer.give_with_refusal(outcome, refusal);
-        };
-        self.end.forward(request, Answer::from_fn_with_refusal(on_reply));
-    }
-}
-
-/// The error that an encoded reply to a Get or a Put carries, if any.
-fn error_in_reply(method: &str, reply: &[u8]) -> Option<Error> {
-    match method {
-        Get::METHOD => labgob::decode::<GetReply>(reply).ok()?.outcome.err(),
-        Put::METHOD => labgob::decode::<PutReply>(reply).ok()?.outcome.err(),
+fn read_reply(method: &str, bytes: &[u8]) -> Reply {
+    let outcome = match method {
+        Get::METHOD => labgob::decode::<GetReply>(bytes).ok().map(|reply| reply.outcome.map(drop)),
+        Put::METHOD => labgob::decode::<PutReply>(bytes).ok().map(|reply| reply.outcome),
         _ => None,
+    };
+    outcome.map_or(Reply::Unknown, Reply::Outcome)
+}
+
+fn is_rejected(attempt: &Attempt) -> bool {
+    matches!(attempt.reply, Some(Reply::Outcome(Err(Error::NoKey | Error::Version))))
+}
+
+/// What has become of a request, for a report.
+fn describe_reply(attempt: &Attempt) -> String {
+    match attempt.reply {
+        None | Some(Reply::Lost) => "no reply".to_owned(),
+        Some(Reply::Unknown) => "a reply".to_owned(),
+        Some(Reply::Outcome(Ok(()))) => "OK".to_owned(),
+        Some(Reply::Outcome(Err(error))) => error.to_string(),
     }
+}
+
+// ---- What a call returns (3, 4 and 5) ----
+
+/// The finding for a call that keeps asking, although the state machine has often rejected it.
+fn ignored_answers(call: &Call) -> Option<Finding> {
+    /// Few calls send so many requests. The check comes after each such number, but the first.
+    const MANY_REQUESTS: usize = 20;
+    const MAX_IGNORED: usize = 20;
+    /// The check looks back this far, which is enough for a clerk that goes round seven servers.
+    const RECENT_REQUESTS: usize = 200;
+    /// A clerk may have given up on a reply that takes longer.
+    const PROMPT_REPLY: Duration = Duration::from_millis(400);
+
+    let requests = call.attempts.len();
+    if requests <= MANY_REQUESTS || !requests.is_multiple_of(MANY_REQUESTS) {
+        return None;
+    }
+    let recent = &call.attempts[requests.saturating_sub(RECENT_REQUESTS).max(MANY_REQUESTS)..];
+    let is_ignored = |attempt: &&Attempt| {
+        is_rejected(attempt) && attempt.has_ended_by(attempt.sent_at + PROMPT_REPLY)
+    };
+    let times = recent.iter().filter(is_ignored).count();
+    if times < MAX_IGNORED {
+        return None;
+    }
+
+    let first = call.attempts.iter().find(is_ignored)?;
+    let error = describe_reply(first);
+    let observed = format!(
+        "servers have answered {} with {error} at least {times} times, but the clerk keeps \
+         sending it",
+        call.text
+    );
+    let finding = call
+        .finding("a clerk returns the answer of the state machine", observed)
+        .step(first.ended_at?, [&call.node], format!("it gets {error}, and asks again"))
+        .step(run_time(), [&call.node], format!("it has sent {requests} requests"))
+        .hint("only `WrongLeader` and a missing reply are reasons to retry");
+    Some(finding)
+}
+
+/// The finding for a Put that has returned `ErrMaybe`, if its only request was rejected.
+fn needless_maybe(call: &Call) -> Option<Finding> {
+    let [attempt] = &call.attempts[..] else { return None };
+    if attempt.reply != Some(Reply::Outcome(Err(Error::Version))) {
+        return None;
+    }
+
+    let observed = format!(
+        "{} returns ErrMaybe, although the clerk sent one request, and its reply was ErrVersion",
+        call.text
+    );
+    let finding = call
+        .finding("only a repeated Put returns ErrMaybe", observed)
+        .step(attempt.ended_at?, [&call.node], "its only request is answered with ErrVersion")
+        .step(run_time(), [&call.node], "the call returns ErrMaybe")
+        .hint("how does the clerk know whether this call has sent its Put before?");
+    Some(finding)
+}
+
+/// The finding for a Put whose replies do not justify its `ErrVersion` or `ErrMaybe`.
+fn unfounded_result(call: &Call, error: Option<Error>, put: Option<PutArgs>) -> Option<Finding> {
+    let (finding, put) = match error? {
+        Error::Version => (false_certainty(call)?, put?),
+        Error::Maybe => (premature_maybe(call)?, put?),
+        _ => return None,
+    };
+
+    // A clerk that sends more than the plain Put, such as an id, may know more than the test.
+    let args = labgob::encode(&put).expect("a Put can be encoded");
+    let is_plain = |attempt: &Attempt| attempt.request.args == args;
+    call.attempts.iter().all(is_plain).then_some(finding)
+}
+
+/// The finding for a Put that has returned `ErrVersion`, if an earlier request may have succeeded.
+fn false_certainty(call: &Call) -> Option<Finding> {
+    let rejected = call.attempts.iter().rposition(is_rejected)?;
+    let is_uncertain = |attempt: &Attempt| {
+        let is_open = matches!(
+            attempt.reply,
+            None | Some(Reply::Lost | Reply::Outcome(Err(Error::WrongLeader)))
+        );
+        is_open && attempt.refusal.is_none()
+    };
+    let uncertain = call.attempts[..rejected].iter().position(is_uncertain)?;
+
+    let earlier = &call.attempts[uncertain];
+    let fate = format!("request {} has got {}", uncertain + 1, describe_reply(earlier));
+    let observed =
+        format!("{} returns ErrVersion, but its {fate}, and so may have taken effect", call.text);
+    let finding = call
+        .finding("a Put returns ErrVersion only if it certainly had no effect", observed)
+        .step(earlier.ended_at.unwrap_or(earlier.sent_at), [&call.node], fate)
+        .step(run_time(), [&call.node], format!("request {} is rejected", rejected + 1))
+        .hint("does the clerk count each request after the first as a retry?");
+    Some(finding)
+}
+
+/// The finding for a Put that has returned `ErrMaybe`, if no server has rejected it.
+fn premature_maybe(call: &Call) -> Option<Finding> {
+    if call.attempts.iter().any(is_rejected) {
+        return None;
+    }
+
+    let last = call.attempts.last()?;
+    let reply = describe_reply(last);
+    let observed = format!(
+        "{} returns ErrMaybe, although no server has rejected it; its last request has got {reply}",
+        call.text
+    );
+    let hint = match last.reply {
+        Some(Reply::Outcome(Err(Error::Maybe))) => {
+            "what does the handler reply if `submit` returns an error? Only a clerk makes ErrMaybe"
+        }
+        _ => "does the clerk return ErrMaybe only in place of a server's ErrVersion?",
+    };
+    let finding = call
+        .finding("ErrMaybe means that a retry was rejected", observed)
+        .step(last.ended_at.unwrap_or(last.sent_at), [&call.node], format!("it gets {reply}"))
+        .step(run_time(), [&call.node], "the call returns ErrMaybe")
+        .hint(hint);
+    Some(finding)
+}
+
+// ---- Which server a call asks, and when (5 and 7) ----
+
+/// The finding for a call that has not begun with a server that has answered the `previous` one.
+fn forgotten_leader(call: &Call, previous: &Call) -> Option<Finding> {
+    let first = call.attempts.first()?;
+    let mut answered = None;
+    for attempt in &previous.attempts {
+        if is_rejected(attempt)
+            || matches!(attempt.reply, Some(Reply::Outcome(Ok(())) | Reply::Unknown))
+        {
+            if attempt.server == first.server {
+                return None;
+            }
+            answered = Some(attempt);
+        }
+    }
+
+    let answered = answered?;
+    let answer = format!(
+        "server {} of the clerk's list has answered {} with {}",
+        answered.server,
+        previous.text,
+        describe_reply(answered)
+    );
+    let observed = format!("{answer}, but the next call begins at server {}", first.server);
+    let finding = call
+        .finding("a clerk starts with the server that last answered it", observed)
+        .step(answered.ended_at?, [&call.node], answer)
+        .step(first.sent_at, [&call.node], format!("it asks server {}", first.server))
+        .hint("does the clerk begin with the server that answered last, whatever the answer was?");
+    Some(finding)
+}
+
+/// The finding for a call that has left a server before it had waited long enough for the reply.
+fn short_wait(call: &Call, knows_leader: bool) -> Option<Finding> {
+    /// Requests that follow each other this closely count as concurrent, despite a stall or two.
+    const CONCURRENT: Duration = Duration::from_millis(60);
+
+    for (position, pair) in call.attempts.windows(2).enumerate() {
+        let [attempt, next] = pair else { continue };
+        let waited = next.sent_at - attempt.sent_at;
+        let has_left = next.server != attempt.server && !attempt.has_ended_by(next.sent_at);
+        let is_out_of_time = call.deadline.is_some_and(|deadline| next.sent_at >= deadline);
+        // A clerk that is looking for the leader may ask several servers at once.
+        let is_searching = position > 0 || !knows_leader;
+        if !has_left || waited >= MIN_WAIT || is_out_of_time || is_searching && waited < CONCURRENT
+        {
+            continue;
+        }
+
+        let observed = format!(
+            "{} waits only {} ms for one server's reply, and then asks another",
+            call.text,
+            waited.as_millis()
+        );
+        let finding = call
+            .finding("a clerk waits at least 500 ms for a reply", observed)
+            .step(attempt.sent_at, [&call.node], format!("it sends request {}", position + 1))
+            .step(next.sent_at, [&call.node], "it has no reply yet, and asks another server")
+            .hint("how long does the clerk wait for one server?");
+        return Some(finding);
+    }
+    None
+}
+
+/// The finding for a call that has had no request in flight for too long.
+fn long_pause(call: &Call) -> Option<Finding> {
+    let mut idle_since = call.began_at;
+    for (requests, attempt) in call.attempts.iter().enumerate() {
+        let pause = attempt.sent_at.saturating_sub(idle_since);
+        if pause > MAX_PAUSE + STALL_TIME && !call.has_met_busy_server() {
+            let observed = format!(
+                "{} sends nothing for {} ms, after {requests} requests",
+                call.text,
+                pause.as_millis()
+            );
+            let finding = call
+                .finding("a clerk pauses for at most 100 ms", observed)
+                .step(idle_since, [&call.node], "it has no request in flight")
+                .step(attempt.sent_at, [&call.node], "it sends the next one")
+                .hint("how long are the clerk's pauses, and do they grow?");
+            return Some(finding);
+        }
+        // If a request is still in flight, the clerk may have been waiting for it ever since.
+        idle_since = idle_since.max(attempt.ended_at?);
+    }
+    None
+}
+
+/// The finding for a call that has gone round its servers three times without a pause.
+fn missing_pause(call: &Call, servers: usize) -> Option<Finding> {
+    let max_requests = 3 * servers + 1;
+    let mut burst_start = 0;
+    for (position, attempt) in call.attempts.iter().enumerate() {
+        // A request belongs to the burst if it goes out together with another, or with its reply.
+        let burst = &call.attempts[burst_start..position];
+        let now = attempt.sent_at;
+        let is_immediate = |other: &Attempt| other.sent_at == now || other.ended_at == Some(now);
+        let began_at = call.attempts[burst_start].sent_at;
+        if !burst.iter().any(is_immediate) || now > began_at + MAX_PAUSE {
+            burst_start = position;
+        } else if burst.len() == max_requests {
+            let observed = format!(
+                "{} sends more than {max_requests} requests to {servers} servers in {} ms, without \
+                 a pause",
+                call.text,
+                (now - began_at).as_millis()
+            );
+            let finding = call.finding("a clerk pauses after trying every server", observed);
+            return Some(finding.step(now, [&call.node], "it has not paused yet"));
+        }
+    }
+    None
 }

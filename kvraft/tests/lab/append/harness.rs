@@ -10,6 +10,11 @@ use tester::{Cluster, Lines};
 
 use crate::harness::{Running, Servers};
 
+// Two test programs include this file, and look for its modules in different folders.
+#[path = "checked_clerk.rs"]
+mod checked_clerk;
+pub use checked_clerk::CheckedClerk;
+
 impl Servers {
     /// Starts servers of the service with Put, Append and Get.
     pub fn set_up(self) -> (AppendHarness, Running<Machine>) {
@@ -50,8 +55,7 @@ impl Servers {
             }
         });
 
-        let make_clerk = |_: &_, servers| Clerk::new(servers).expect("there are servers");
-        (AppendHarness::new(cluster, make_clerk), replicas)
+        (AppendHarness::new(cluster, CheckedClerk::new), replicas)
     }
 }
 

@@ -17,6 +17,7 @@ use raft::Tuning;
 use tester::kv::{KvHarness, Op, TestClerk};
 use tester::{Group, lab_test};
 
+use crate::harness::call_record::Penalty;
 use crate::harness::{MAX_RAFT_STATE, Servers, Versioned};
 
 // Coverage points: `reach` counts an occurrence, and `declare` lists the points even at zero.
@@ -165,6 +166,7 @@ struct BusyCluster {
 impl BusyCluster {
     /// Starts the servers and the clients.
     fn start(title: &str, servers: Servers) -> BusyCluster {
+        Penalty::FailureAtEnd.enforce();
         Overlap::declare();
         let has_snapshots = servers.max_raft_state.is_some();
         let (harness, replicas) = servers.start_versioned(title);

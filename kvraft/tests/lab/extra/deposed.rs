@@ -6,6 +6,7 @@
 use tester::kv::{Absence, DeposedLeader};
 use tester::lab_test;
 
+use crate::harness::call_record::Penalty;
 use crate::harness::{MAX_RAFT_STATE, Servers};
 
 /// One replacement of the leader. [`DeposedLeader`] describes the scenario.
@@ -33,6 +34,7 @@ const SLOW_CLOCK: &[Round] = &[Round { absence: Absence::SlowClock, puts_first: 
 
 /// Deposes a leader in each round, and checks that it does not answer from its stale state.
 fn depose(title: &str, max_raft_state: Option<usize>, rounds: &[Round]) {
+    Penalty::FailureAtEnd.enforce();
     // With five servers, a leader that is only cut off keeps a follower.
     let servers = Servers { max_raft_state, ..Servers::new(5) }.on_plain_raft();
     let (harness, replicas) = servers.start_versioned(title);

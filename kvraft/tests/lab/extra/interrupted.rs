@@ -9,10 +9,12 @@
 use tester::kv::{Meanwhile, Scenarios};
 use tester::lab_test;
 
+use crate::harness::call_record::Penalty;
 use crate::harness::{MAX_RAFT_STATE, Servers};
 
 /// Runs `body` on a Raft with the paper's rules alone, where an isolated leader keeps its role.
 fn run(title: &str, servers: Servers, body: fn(&mut Scenarios)) {
+    Penalty::FailureAtEnd.enforce();
     let (harness, replicas) = servers.on_plain_raft().start_versioned(title);
     let raft_of = Box::new(move |server| replicas.rafts()[&server].clone());
     body(&mut Scenarios::versioned(&harness, harness.cluster().group(0), raft_of));

@@ -31,26 +31,32 @@ fn a_few_large_puts_cause_a_snapshot_4c() {
                 let value = tester::randstring(VALUE_BYTES);
                 version = harness.put_at_least_once(&clerk, "k", &value, version);
             }
-            let ended_at = run_time();
-
-            labrt::sleep(Duration::from_secs(1)); // snapshots may have a task of their own
-            check_logs_are_trimmed(&group, began_at..ended_at);
+            let requests = format!("{PUTS} Puts of {VALUE_BYTES} bytes each");
+            check_logs_are_trimmed(&group, &requests, began_at);
         }
         harness.cleanup();
     });
 }
 
-/// Fails the test if a server has saved more than twice the limit. `round` is when the Puts ran.
-fn check_logs_are_trimmed(group: &Group, round: Range<Duration>) {
+/// Fails the test if a server still has more than twice the limit one second from now. `requests`
+/// describes the calls that began at `began_at`, and of which the last has just returned.
+pub fn check_logs_are_trimmed(group: &Group, requests: &str, began_at: Duration) {
+    let time = began_at..run_time();
+    labrt::sleep(Duration::from_secs(1)); // snapshots may have a task of their own
     for server in 0..group.n() {
         if group.persister(server).raft_state_size() > 2 * MAX_RAFT_STATE {
-            Findings::of_run().fail(long_log_finding(group, server, round));
+            Findings::of_run().fail(long_log_finding(group, server, requests, time));
         }
     }
 }
 
-/// The finding for a server that has not trimmed its log after the Puts of this `round`.
-fn long_log_finding(group: &Group, server: usize, round: Range<Duration>) -> Finding {
+/// The finding for a server that has not trimmed its log after the `requests` of this `time`.
+fn long_log_finding(
+    group: &Group,
+    server: usize,
+    requests: &str,
+    time: Range<Duration>,
+) -> Finding {
     let nodes = [group.server_name(server)];
     let size = group.persister(server).raft_state_size();
     let observed =
@@ -65,7 +71,7 @@ fn long_log_finding(group: &Group, server: usize, round: Range<Duration>) -> Fin
     Finding::new("the saved Raft state is at most twice the limit", observed)
         .not_safety()
         .nodes(nodes)
-        .step(round.start, nodes, format!("{PUTS} Puts of {VALUE_BYTES} bytes each begin"))
-        .step(round.end, nodes, "the last Put has returned")
+        .step(time.start, nodes, format!("{requests} begin"))
+        .step(time.end, nodes, "the last of them has returned")
         .step(run_time(), nodes, last_step)
 }

@@ -1,24 +1,17 @@
 //! Part 4B: how long a clerk waits while it gets no answer.
 //!
 //! A call must return at its deadline. Until then, the clerk must pause after each round of
-//! servers, but only briefly. A [`metered_clerk`] records its requests and pauses for these checks.
+//! servers, but only briefly. The harness's clerk checks the pauses of every call.
 
 use std::time::Duration;
 
 use kvapi::{Error, Version};
 use labrpc::LinkFaults;
 use labrt::Instant;
-use tester::{Client, Finding, Findings, TestOptions, assert_eq, fatal, lab_test, run_time};
+use tester::{Client, Finding, Findings, TestOptions, assert_eq, lab_test, run_time};
 
-use super::metered_clerk::{Pace, metered_clerk};
 use crate::harness::Servers;
-
-/// The lab's guide limits a pause to 100 ms. This leaves room for a clerk that sleeps in two
-/// places, and is still well below the 500 ms for which a clerk waits for one server.
-const MAX_PAUSE: Duration = Duration::from_millis(200);
-
-/// A call may miss its deadline by this much, because the deadline may fall into a pause.
-const DEADLINE_SLACK: Duration = MAX_PAUSE;
+use crate::harness::call_record::{DEADLINE_SLACK, Penalty};
 
 /// Every reply takes ten seconds. Catches: a clerk that checks its deadline only between RPCs.
 #[test]
@@ -47,10 +40,11 @@ fn a_call_returns_at_its_deadline_4b() {
 }
 
 /// No server can be elected, so all of them reply `WrongLeader` immediately. Catches: a clerk that
-/// floods them with requests, and one that pauses for so long that it would miss a new leader.
+/// floods them with requests, and one whose pauses are, or become, too long.
 #[test]
 fn a_clerk_pauses_between_rounds_4b() {
     lab_test!(TestOptions::default().without_pauses(), || {
+        Penalty::Failure.enforce();
         let (harness, _) = Servers::new(3).start_versioned("Test: a group without a leader (4B)");
         let group = harness.cluster().group(0);
 
@@ -59,42 +53,14 @@ fn a_clerk_pauses_between_rounds_4b() {
             group.disconnect_all(server);
         }
 
-        let (clerk, pace) = metered_clerk(&harness.cluster().make_client(), &group.server_names());
-        check_calls_time_out(&clerk, Duration::from_secs(2), |name, took| {
-            let pace_of_call = std::mem::take(&mut *pace.lock());
-            check_pauses_often(&pace_of_call, name, took);
-            check_pauses_briefly(&pace_of_call, name);
-        });
+        // The short calls stop a flood early, and the long ones give the pauses time to grow.
+        let clerk = harness.make_clerk();
+        check_calls_time_out(&clerk, Duration::from_millis(500), |_, _| {});
+        if labrt::is_simulated() {
+            check_calls_time_out(&clerk, Duration::from_secs(10), |_, _| {});
+        }
         harness.cleanup();
     });
-}
-
-/// Fails the test if a call of the method `name` has sent too many requests for its pauses.
-fn check_pauses_often(pace: &Pace, name: &str, took: Duration) {
-    /// This is generous: a round needs three, or four if the last leader is asked out of turn.
-    const MAX_REQUESTS_PER_ROUND: usize = 10;
-
-    let requests = pace.sent.len();
-    let pauses = pace.pauses.len();
-    let rounds = pauses + 1;
-    if requests > MAX_REQUESTS_PER_ROUND * rounds {
-        fatal!(
-            "`{name}` sent {requests} requests to 3 servers in {} ms, and paused {pauses} times; \
-             this breaks the rule \"a clerk pauses after trying every server\"",
-            took.as_millis()
-        );
-    }
-}
-
-/// Fails the test if a call of the method `name` has paused for longer than [`MAX_PAUSE`].
-fn check_pauses_briefly(pace: &Pace, name: &str) {
-    let longest = pace.pauses.iter().copied().max().unwrap_or_default();
-    if tester::simulator_can("measure short times") && longest > MAX_PAUSE {
-        fatal!(
-            "`{name}` was idle for {} ms, but a clerk pauses for at most 100 ms",
-            longest.as_millis()
-        );
-    }
 }
 
 /// Makes a Get and a Put that get no answer, and calls `check` after each with the method's name

@@ -10,6 +10,7 @@ use kvapi::Version;
 use tester::kv::{Answer, KvHarness};
 use tester::{Finding, Findings, lab_test};
 
+use crate::harness::call_record::Penalty;
 use crate::harness::{MAX_RAFT_STATE, Servers};
 use crate::readings::{Reading, describe_found, excerpt, read_at};
 
@@ -32,6 +33,7 @@ type Written = BTreeMap<String, (String, Version)>;
 
 /// Starts three servers that take snapshots.
 fn set_up(title: &str) -> KvHarness {
+    Penalty::FailureAtEnd.enforce();
     let servers = Servers { max_raft_state: Some(MAX_RAFT_STATE), ..Servers::new(SERVERS) };
     let (harness, _) = servers.start_versioned(title);
     harness

@@ -1,212 +1,126 @@
 //! Part 4B: which server a clerk asks, when it moves on to the next one, and when it gives up.
 //!
-//! A [`metered_clerk`] is the solution's clerk, together with a record of the requests that it
-//! sends. Calls through the harness go into a history that is checked for linearizability at the
-//! end, so a test can ignore their results. "Catches" lists the mistakes that a test exposes.
+//! The harness's clerk checks these rules in every call (`checked_clerk.rs`), so the tests here only
+//! create the situations. Calls through the harness also go into a history that is checked for
+//! linearizability at the end. "Catches" lists the mistakes that a test exposes.
 
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Version};
 use labrpc::LinkFaults;
 use tester::kv::KvHarness;
-use tester::{Finding, Findings, ServerName, TestOptions, fatal, lab_test, run_time};
+use tester::{Finding, Findings, TestOptions, fatal, lab_test, run_time};
 
-use super::metered_clerk::{SentRequest, metered_clerk};
 use super::pace_4b::check_calls_time_out;
-use crate::harness::{Servers, Versioned};
+use crate::harness::call_record::Penalty;
+use crate::harness::{CheckedClerk, Servers};
+use crate::readings::describe_found;
 
-/// The two kinds of call. A clerk may have a retry loop for each, so the tests try both.
+/// The calls and their answers. A clerk may have a retry loop, or a way out of it, for each.
 #[derive(Clone, Copy, Debug)]
-enum Method {
+enum Call {
     Get,
-    Put,
+    GetOfAbsentKey,
+    PutOfNewKey,
+    PutOfAbsentKey,
+    PutWithWrongVersion,
 }
 
-/// Makes a call that changes nothing. Fails the test if it returns before a server has decided it.
-#[track_caller]
-fn call_without_deadline(clerk: &impl kvapi::Clerk, method: Method) {
-    let result = match method {
-        Method::Get => clerk.get("k").map(drop),
-        // The Put is rejected, because the key does not exist.
-        Method::Put => clerk.put("k", "v", Version::new(1)),
-    };
-    if let Err(error @ (Error::WrongLeader | Error::TimedOut)) = result {
-        fatal!("a {method:?} without a deadline gave {error}, while all servers are up");
+impl Call {
+    const ALL: [Call; 5] = [
+        Call::Get,
+        Call::GetOfAbsentKey,
+        Call::PutOfNewKey,
+        Call::PutOfAbsentKey,
+        Call::PutWithWrongVersion,
+    ];
+
+    /// Makes the call, after `k` has been written. Fails the test if it returns without an answer.
+    #[track_caller]
+    fn make(self, clerk: &CheckedClerk) {
+        let result = match self {
+            Call::Get => clerk.get("k").map(drop),
+            Call::GetOfAbsentKey => clerk.get("absent").map(drop),
+            Call::PutOfNewKey => clerk.put(&tester::randstring(8), "v", Version::ZERO),
+            Call::PutOfAbsentKey => clerk.put("absent", "v", Version::new(1)),
+            Call::PutWithWrongVersion => clerk.put("k", "v", Version::ZERO),
+        };
+        if let Err(error @ (Error::WrongLeader | Error::TimedOut)) = result {
+            fatal!("a {self:?} without a deadline gave {error}, while all servers are up");
+        }
     }
+}
+
+/// A new clerk that has the servers in this order.
+fn clerk_with_order(harness: &KvHarness, servers: &[usize]) -> CheckedClerk {
+    let client = harness.cluster().make_client();
+    let names = harness.cluster().group(0).server_names_of(servers);
+    CheckedClerk::new(&client, client.ends_to(&names))
 }
 
 // ---- Which server a clerk asks first ----
 
-/// The leader has each position in a clerk's list in turn, and the clerk finds it with a Get or
-/// with a Put. Catches: a clerk that remembers the wrong position, or only in one kind of call.
+/// The leader has each position in a clerk's list in turn, and the clerk finds it with each kind of
+/// call. Catches: a clerk that remembers the wrong position, or only after some kinds of answer.
 #[test]
 fn a_clerk_stays_with_the_leader_4b() {
-    lab_test!(TestOptions::default().without_pauses(), || {
-        let (harness, replicas) = Servers::new(5).start_versioned("Test: the same leader (4B)");
-        let _ = harness.get(&harness.make_clerk(), "k"); // waits for a leader
+    /// A clerk may go wrong only in the call after the one that went straight to the leader.
+    const CALLS: usize = 3;
 
-        for first_server in 0..harness.cluster().n() {
-            for method in [Method::Get, Method::Put] {
-                check_clerk_remembers_leader(&harness, &replicas, first_server, method);
+    lab_test!(TestOptions::default().without_pauses(), || {
+        Penalty::Failure.enforce();
+        let (harness, _) = Servers::new(5).start_versioned("Test: the same leader (4B)");
+        harness.put_at_least_once(&harness.make_clerk(), "k", "v", Version::ZERO);
+
+        let mut servers = [0, 1, 2, 3, 4];
+        for _ in 0..servers.len() {
+            servers.rotate_left(1);
+            for call in Call::ALL {
+                let clerk = clerk_with_order(&harness, &servers);
+                for _ in 0..CALLS {
+                    call.make(&clerk);
+                }
             }
         }
         harness.cleanup();
     });
 }
 
-/// Makes a few calls through a new clerk whose list begins with `first_server`. Once the clerk has
-/// found the leader, each call must go there first.
-fn check_clerk_remembers_leader(
-    harness: &KvHarness,
-    replicas: &Versioned,
-    first_server: usize,
-    method: Method,
-) {
-    const CALLS: usize = 4;
-
-    let group = harness.cluster().group(0);
-    let mut servers = group.server_names();
-    servers.rotate_left(first_server);
-    let (clerk, pace) = metered_clerk(&harness.cluster().make_client(), &servers);
-    let make_call = |number| {
-        call_without_deadline(&clerk, method);
-        let sent = std::mem::take(&mut pace.lock().sent);
-        FinishedCall { method, number, sent, returned_at: run_time() }
-    };
-
-    let raft_states = || replicas.rafts().values().map(|raft| raft.state()).collect::<Vec<_>>();
-    let states_before = raft_states();
-    let leader = group.server_name(replicas.leader());
-
-    let mut previous = make_call(1);
-    for number in 2..=CALLS {
-        let call = make_call(number);
-        let has_left_leader = previous.has_asked(leader) && call.began_elsewhere_than(leader);
-
-        // A clerk rightly moves on after an election, and on threads after a very late reply.
-        if has_left_leader && raft_states() == states_before && labrt::is_simulated() {
-            let finding = forgotten_leader_finding(leader, &previous, &call)
-                .scenario(format!("the clerk's list of servers begins with S{first_server}"));
-            Findings::of_run().fail(finding);
-        }
-        previous = call;
-    }
-}
-
-/// A call that has returned, with the requests that the clerk sent for it.
-struct FinishedCall {
-    method: Method,
-    /// A clerk's calls are counted from 1.
-    number: usize,
-    sent: Vec<SentRequest>,
-    returned_at: Duration,
-}
-
-impl FinishedCall {
-    fn has_asked(&self, server: ServerName) -> bool {
-        self.sent.iter().any(|request| request.to == server)
-    }
-
-    fn began_elsewhere_than(&self, server: ServerName) -> bool {
-        self.sent.first().is_some_and(|request| request.to != server)
-    }
-}
-
-/// The finding for a `call` that did not begin at the leader which the `previous` one had found.
-fn forgotten_leader_finding(
-    leader: ServerName,
-    previous: &FinishedCall,
-    call: &FinishedCall,
-) -> Finding {
-    let FinishedCall { method, number, sent, .. } = call;
-    let first = sent[0];
-    let asked = first.to.index;
-    let observed = format!(
-        "a clerk has sent a {method:?} to S{}, which still leads, but it sends its next \
-         {method:?} to S{asked} first",
-        leader.index
-    );
-
-    Finding::new("a clerk starts with the server that last answered it", observed)
-        .not_safety()
-        .nodes([leader, first.to])
-        .step(previous.returned_at, [leader], format!("{method:?} {} returns", previous.number))
-        .step(first.at, [first.to], format!("{method:?} {number} goes to S{asked}"))
-        .step(run_time(), [leader], format!("it took {} requests", sent.len()))
-}
-
 // ---- How long a clerk waits ----
 
-/// The leader's reply takes 400 ms. Catches: a timeout so short that a Put which takes effect
-/// returns `ErrMaybe`, or never returns, although nothing fails. Also catches a shorter timeout for
-/// Gets, which look harmless to repeat.
+/// Each reply takes 400 ms, for a clerk that knows the leader and for one that must find it.
+/// Catches: a timeout so short that a Put which takes effect returns `ErrMaybe`, or never returns,
+/// although nothing fails. Also catches a shorter timeout for Gets, which look harmless to repeat.
 #[test]
 fn a_clerk_waits_for_a_slow_reply_4b() {
     /// One way. The round trip stays below the 500 ms for which a clerk must wait.
     const LATENCY: Duration = Duration::from_millis(200);
 
     lab_test!(TestOptions::default().without_pauses(), || {
+        Penalty::Failure.enforce();
         let (harness, replicas) = Servers::new(3).start_versioned("Test: a slow reply (4B)");
-        let client = harness.cluster().make_client();
-        let group = harness.cluster().group(0);
-        let (clerk, pace) = metered_clerk(&client, &group.server_names());
-        call_without_deadline(&clerk, Method::Get); // the clerk now knows the leader
-        let leader_state =
-            || replicas.replica(replicas.leader()).call(|replica| replica.rsm().raft().state());
+        let informed = harness.make_clerk();
+        let _ = informed.get("k");
+        let leader = replicas.leader();
+        let searching = clerk_with_order(&harness, &[(leader + 1) % 3, (leader + 2) % 3, leader]);
 
-        client.set_links(&LinkFaults { latency: LATENCY, ..LinkFaults::default() });
-        for method in [Method::Put, Method::Get] {
-            let state_before = leader_state();
-            let leader = group.server_name(replicas.leader());
-            pace.lock().sent.clear();
-
-            let deadline = labrt::now() + 10 * LATENCY;
-            let result = match method {
-                Method::Put => clerk.put_until(deadline, "k", "v", Version::ZERO),
-                Method::Get => clerk.get_until(deadline, "k").map(drop),
-            };
-
-            // The clerk must not leave a stable leader before its reply can have arrived.
-            let sent = std::mem::take(&mut pace.lock().sent);
-            let [first, second, ..] = sent[..] else { continue };
-            let has_left_leader = first.to == leader && second.to != leader;
-            let is_too_soon = second.at < first.at + 2 * LATENCY;
-            if has_left_leader && leader_state() == state_before && is_too_soon {
-                Findings::of_run().fail(early_retry_finding(method, first, second, result));
-            }
+        harness.cluster().set_client_links(LinkFaults { latency: LATENCY, ..Default::default() });
+        for clerk in [&informed as &dyn kvapi::Clerk, &searching] {
+            // There is time for a round of all servers.
+            let deadline = || labrt::now() + 10 * LATENCY;
+            let _ = clerk.put_until(deadline(), "k", "v", Version::ZERO);
+            let _ = clerk.get_until(deadline(), "k");
         }
         harness.cleanup();
     });
 }
 
-/// The finding for a clerk that has sent a `retry` too soon after its `first` request.
-fn early_retry_finding(
-    method: Method,
-    first: SentRequest,
-    retry: SentRequest,
-    result: Result<(), Error>,
-) -> Finding {
-    let leader = first.to.index;
-    let next = retry.to.index;
-    let observed = format!(
-        "the clerk sends a {method:?} to the leader S{leader}, and {} ms later to S{next}",
-        (retry.at - first.at).as_millis()
-    );
-    let first_step = format!("the {method:?} goes to S{leader}, whose reply takes 400 ms or more");
-
-    Finding::new("a clerk waits at least 500 ms for a reply", observed)
-        .not_safety()
-        .nodes([first.to, retry.to])
-        .step(first.at, [first.to], first_step)
-        .step(retry.at, [retry.to], format!("the clerk moves on to S{next}"))
-        .step(run_time(), [first.to], format!("the {method:?} returns {result:?}"))
-}
-
 /// All servers are down. Catches: a clerk with a time limit or a number of attempts of its own,
-/// even if only its Gets have one.
+/// even if only its Gets have one, and one whose pauses grow while no server replies.
 #[test]
 fn a_clerk_retries_until_a_distant_deadline_4b() {
     lab_test!(|| {
+        Penalty::Failure.enforce();
         let (harness, _) = Servers::new(3).start_versioned("Test: a long outage (4B)");
         let clerk = harness.make_clerk();
         let group = harness.cluster().group(0);
@@ -221,6 +135,41 @@ fn a_clerk_retries_until_a_distant_deadline_4b() {
     });
 }
 
+/// The leader that a clerk remembers is cut off from its followers, but not from the clerk. The
+/// test belongs to no part, because the lab does not require a timeout for one server's reply.
+/// Catches: a clerk without one.
+#[test]
+fn a_clerk_leaves_a_cut_off_leader() {
+    const TIME_LIMIT: Duration = Duration::from_secs(30);
+
+    lab_test!(|| {
+        let servers = Servers::new(3).on_plain_raft();
+        let (harness, replicas) = servers.start_versioned("Test: a silent leader");
+        let group = harness.cluster().group(0);
+        let clerk = harness.make_clerk();
+
+        for call in ["Get", "Put"] {
+            let _ = clerk.get("k"); // the clerk now knows the leader
+            let leader = replicas.leader();
+            group.disconnect_all(leader);
+
+            let deadline = labrt::now() + TIME_LIMIT;
+            let result = match call {
+                "Get" => clerk.get_until(deadline, "k").map(drop),
+                _ => clerk.put_until(deadline, "k", "v", Version::ZERO),
+            };
+            if result == Err(Error::TimedOut) {
+                fatal!(
+                    "a {call} has had no answer for {TIME_LIMIT:?} after the leader S{leader} was                      cut off, although its clerk reaches the other two servers\n\
+                     hint: how long does the clerk wait for one server?"
+                );
+            }
+            group.connect_all();
+        }
+        harness.cleanup();
+    });
+}
+
 // ---- Leaders that are killed ----
 
 /// The leader's Raft is killed, but its handlers are still reached, and `submit` gives them an
@@ -228,6 +177,7 @@ fn a_clerk_retries_until_a_distant_deadline_4b() {
 #[test]
 fn a_server_whose_raft_is_killed_sends_clerks_on_4b() {
     lab_test!(|| {
+        Penalty::FailureAtEnd.enforce();
         let (harness, replicas) = Servers::new(5).start_versioned("Test: a killed Raft (4B)");
         let clerk = harness.make_clerk();
         let version = harness.put_at_least_once(&clerk, "k", "v", Version::ZERO);
@@ -252,6 +202,7 @@ fn a_put_outlives_a_killed_leader_4b() {
     /// Long enough to replicate the Put, but shorter than a clerk's timeout.
     const REPLICATION_TIME: Duration = Duration::from_millis(150);
     lab_test!(|| {
+        Penalty::FailureAtEnd.enforce();
         let (harness, replicas) = Servers::new(3).start_versioned("Test: a killed leader (4B)");
         let clerk = harness.make_clerk();
         let _ = harness.get(&clerk, "k"); // the clerk now knows the leader
@@ -273,6 +224,68 @@ fn a_put_outlives_a_killed_leader_4b() {
         // Both results are checked as part of the history.
         let _ = KvHarness::join(put);
         let _ = harness.get(&harness.make_clerk(), "k");
+        harness.cleanup();
+    });
+}
+
+/// A leader accepts a Put, and replies `WrongLeader` only when the next server in the clerk's list
+/// has succeeded it. That server commits the Put, and rejects the very next request. Catches: a
+/// clerk that disregards a `WrongLeader` from the first server that it asks.
+#[test]
+fn one_wrong_leader_makes_a_put_uncertain_4b() {
+    /// Clock rates, in percent. A fast one lets an election end before a clerk may move on.
+    const FAST: u32 = 400;
+    const SLOW: u32 = 20;
+
+    lab_test!(TestOptions::default().without_pauses(), || {
+        tester::require_simulator("change a server's clock");
+        let servers = Servers::new(3).on_plain_raft();
+        let (harness, replicas) = servers.start_versioned("Test: a single refusal (4B)");
+        let group = harness.cluster().group(0);
+        let _ = harness.make_clerk().get("k"); // waits for a leader
+
+        // Only `next` will be quick to notice that the leader is gone.
+        let leader = replicas.leader();
+        let next = (leader + 1) % 3;
+        let third = (leader + 2) % 3;
+        for (server, rate) in [(leader, FAST), (next, FAST), (third, SLOW)] {
+            group.set_clock_rate(server, rate);
+        }
+        let clerk = clerk_with_order(&harness, &[leader, next, third]);
+        labrt::sleep(Duration::from_secs(1)); // until no wait from before the change is left
+        let _ = clerk.get("k");
+
+        // The followers get the Put, but the leader does not learn that.
+        for follower in [next, third] {
+            group.set_link(
+                leader,
+                follower,
+                LinkFaults { cut_replies: true, ..Default::default() },
+            );
+        }
+        let called_at = run_time();
+        let put = tester::spawn(move || clerk.put("k", "v", Version::ZERO));
+        labrt::sleep(Duration::from_millis(60));
+        group.disconnect_all(leader);
+        labrt::sleep(Duration::from_millis(400));
+        let killed_at = run_time();
+        replicas.replica(leader).call(|server| server.kill());
+
+        let result = KvHarness::join(put);
+        let found = harness.make_clerk().get("k");
+        if result == Err(Error::Version) {
+            let found = describe_found(&found);
+            let observed = format!("the only Put of k returns ErrVersion, but a Get finds {found}");
+            let nodes = [group.server_name(leader)];
+            let finding = Finding::new("a Put that returns ErrVersion has no effect", observed)
+                .nodes(nodes)
+                .step(called_at, nodes, format!("S{leader} gets the Put, and cannot commit it"))
+                .step(killed_at, nodes, format!("S{leader} is killed"))
+                .hint(
+                    "does the clerk, or rsm, take `WrongLeader` to mean that nothing was executed?",
+                );
+            Findings::of_run().fail(finding);
+        }
         harness.cleanup();
     });
 }

@@ -13,9 +13,13 @@ use raft::{Role, Term};
 use rsm::SubmitError;
 use tester::{Finding, Findings, Group, TestOptions, fatal, lab_test, run_time};
 
-use super::{PROGRESS_TIME, catch_up, drop_replies_to, heal_links_from, strict, wait_until};
+use super::{
+    Load, PROGRESS_TIME, catch_up, drop_replies_to, drop_requests_from, heal_links_from, strict,
+    wait_until,
+};
 use crate::counter::Request;
 use crate::harness::{Conditions, ERROR_KIND_RULE, Fixture, REFUSAL_RULE, SERVERS};
+use crate::snapshot_4c::MAX_RAFT_STATE;
 
 /// How long a server that does not lead may take to refuse a request.
 const REFUSAL_TIME: Duration = Duration::from_millis(40);
@@ -24,9 +28,12 @@ const REFUSAL_TIME: Duration = Duration::from_millis(40);
 /// for a caller that polls exactly that often.
 const RELEASE_TIME: Duration = Duration::from_millis(550);
 
-/// There are more callers than the next leader has entries, so the reader cannot wake all of them
-/// just by executing the entries at their indexes.
-const CALLERS: usize = 8;
+/// As many as the guide allows. The next leader has fewer entries within [`RELEASE_TIME`], so the
+/// reader cannot wake all callers just by executing the entries at their indexes.
+const CALLERS: usize = 100;
+
+/// The pause between two requests at a busy server.
+const BUSY_PAUSE: Duration = Duration::from_millis(10);
 
 /// Returns `limit` in the simulation, and a generous one on threads, which a loaded machine can
 /// delay.
@@ -155,20 +162,39 @@ enum Successor {
     /// It has these entries, and commits them with a later request. Catches: a reader that expects
     /// a caller to be waiting still when its entry is executed.
     Inherits,
+    /// It commits one request after another, and the old leader keeps refusing new ones. Catches:
+    /// an rsm that looks at the term only when nothing else has happened for a while.
+    Works,
 }
 
 /// Catches: callers that poll the term too rarely, or rely on a long timeout instead.
 #[test]
 fn callers_of_a_deposed_leader_return_soon_4a() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        let fixture = Fixture::with("Test how soon callers notice a new term", strict(None));
-        catch_up(&fixture);
-        for successor in [Successor::Replaces, Successor::Idles, Successor::Inherits] {
-            depose(&fixture, successor);
-            catch_up(&fixture);
-        }
-        fixture.finish();
+        depose_in_each_way("Test how soon callers notice a new term", None);
     });
+}
+
+/// The same holds if the callers' entries exceed the limit, and snapshots replace them.
+#[test]
+fn callers_of_a_deposed_leader_return_soon_4c() {
+    lab_test!(TestOptions::default().without_pauses(), || {
+        depose_in_each_way(
+            "Test how soon callers notice a new term, snapshots",
+            Some(MAX_RAFT_STATE),
+        );
+    });
+}
+
+fn depose_in_each_way(title: &str, max_raft_state: Option<usize>) {
+    let fixture = Fixture::with(title, strict(max_raft_state));
+    catch_up(&fixture);
+    for successor in [Successor::Replaces, Successor::Idles, Successor::Inherits, Successor::Works]
+    {
+        depose(&fixture, successor);
+        catch_up(&fixture);
+    }
+    fixture.finish();
 }
 
 /// Replaces the leader while callers wait at it, and checks that they return soon.
@@ -179,7 +205,7 @@ fn depose(fixture: &Fixture, successor: Successor) {
 
     // Keep the leader from committing.
     match successor {
-        Successor::Replaces => {
+        Successor::Replaces | Successor::Works => {
             group.disconnect_all(leader);
             fixture.inc();
         }
@@ -198,9 +224,37 @@ fn depose(fixture: &Fixture, successor: Successor) {
     // Reconnect the old leader once it has a successor, so that it sees the new term.
     let is_successor = |server| server != leader && fixture.state(server).is_leader();
     wait_until(PROGRESS_TIME, || (0..SERVERS).any(is_successor));
+    if successor == Successor::Works {
+        return reconnect_under_load(fixture, callers, old_term);
+    }
     group.connect_one(leader);
     let deposed_at = wait_for_step_down(fixture, &group, leader, old_term);
     callers.must_return(fixture, "its Raft has seen a higher term", deposed_at);
+}
+
+/// Reconnects the deposed leader of the `callers`, and leaves it no idle moment from then on.
+fn reconnect_under_load(fixture: &Fixture, callers: WaitingCallers, old_term: Term) {
+    let group = fixture.group();
+    let leader = callers.leader;
+
+    // It cannot send, so it learns of the new term together with the first entries.
+    let load = Load::start(fixture, 1, BUSY_PAUSE);
+    drop_requests_from(fixture, leader);
+    group.connect_one(leader);
+    let deposed_at = wait_for_step_down(fixture, &group, leader, old_term);
+
+    let busy_until = run_time() + RELEASE_TIME;
+    fixture.spawn(1, move |fixture| {
+        while run_time() < busy_until {
+            let _ = fixture.submit(leader, Request::Inc);
+            labrt::sleep(BUSY_PAUSE);
+        }
+    });
+    let event = "its Raft has seen a higher term, in which entries keep arriving";
+    callers.must_return(fixture, event, deposed_at);
+
+    heal_links_from(fixture, leader);
+    load.end();
 }
 
 /// Waits until `leader` has left `old_term`. Returns the moment at which it stepped down, or `None`

@@ -78,6 +78,8 @@ pub struct Fixture {
     pub witness: Witness,
     conditions: Conditions,
     servers: Servers,
+    /// The limit with which servers start. This lock is no switch point of the simulator.
+    max_raft_state: Arc<parking_lot::Mutex<Option<usize>>>,
     /// The server that answered last, at which the next search for the leader begins.
     last_leader: Arc<AtomicUsize>,
 }
@@ -92,21 +94,39 @@ impl Fixture {
 
     /// Like [`new`](Fixture::new), under these conditions.
     pub fn with(title: &str, conditions: Conditions) -> Fixture {
-        let servers: Servers = Arc::new(labrt::Mutex::new((0..SERVERS).map(|_| None).collect()));
-        let witness = Witness::new(conditions.strict);
+        Fixture::with_servers(title, conditions, SERVERS)
+    }
 
-        let mut options = ClusterOptions::new(SERVERS);
+    /// Like [`with`](Fixture::with), for a larger group. The methods that check all counters look
+    /// only at the first [`SERVERS`].
+    pub fn with_servers(title: &str, conditions: Conditions, count: usize) -> Fixture {
+        let servers: Servers = Arc::new(labrt::Mutex::new((0..count).map(|_| None).collect()));
+        let witness = Witness::new(conditions.strict);
+        let max_raft_state = Arc::new(parking_lot::Mutex::new(conditions.max_raft_state));
+
+        let mut options = ClusterOptions::new(count);
         if conditions.is_plain_raft {
             options.tuning = raft::Tuning::paper();
         }
         let cluster = Cluster::new(options, {
             let servers = Arc::clone(&servers);
             let witness = witness.clone();
-            move |setup| start_server(&servers, setup, conditions, &witness)
+            let max_raft_state = Arc::clone(&max_raft_state);
+            move |setup| {
+                let max_raft_state = *max_raft_state.lock();
+                start_server(&servers, setup, Conditions { max_raft_state, ..conditions }, &witness)
+            }
         });
 
         cluster.begin(title);
-        Fixture { cluster, witness, conditions, servers, last_leader: Arc::default() }
+        Fixture {
+            cluster,
+            witness,
+            conditions,
+            servers,
+            max_raft_state,
+            last_leader: Arc::default(),
+        }
     }
 
     /// Runs the final checks, and stops the servers.
@@ -133,7 +153,7 @@ impl Fixture {
 
     /// Describes a snapshot that a server has saved although the test has set no limit.
     pub fn unwanted_snapshot(&self) -> Option<Finding> {
-        if self.conditions.max_raft_state.is_some() {
+        if self.conditions.max_raft_state.is_some() || self.max_raft_state.lock().is_some() {
             return None;
         }
         let size = |server: usize| self.group().persister(server).snapshot_size();
@@ -154,6 +174,14 @@ impl Fixture {
     /// The handle with which a test disconnects, stops and restarts servers.
     pub fn group(&self) -> Group {
         self.cluster.group(0)
+    }
+
+    /// Restarts all servers with this limit for their Raft state, and connects them.
+    pub fn restart_with_limit(&self, max_raft_state: Option<usize>) {
+        self.group().shutdown();
+        *self.max_raft_state.lock() = max_raft_state;
+        self.group().start_servers();
+        self.group().connect_all();
     }
 
     /// The rsm of a server. Calls run on that server's node.
@@ -196,7 +224,7 @@ impl Fixture {
         let started = labrt::now();
         while started.elapsed() < SEARCH_TIME {
             let first = self.last_leader.load(Ordering::SeqCst);
-            for server in (first..SERVERS).chain(0..first) {
+            for server in (first..self.cluster.n()).chain(0..first) {
                 if !candidates.contains(&server) || !self.group().is_connected(server) {
                     continue;
                 }
@@ -212,7 +240,7 @@ impl Fixture {
 
     /// Increments the counter on any server. Returns its new value.
     pub fn inc(&self) -> u64 {
-        match self.submit_among(Request::Inc, &ALL_SERVERS) {
+        match self.submit_among(Request::Inc, &Vec::from_iter(0..self.cluster.n())) {
             Some(Reply::Inc(value)) => value,
             _ => fatal!("no `submit` has succeeded in 10 s: {}", self.group().situation()),
         }

@@ -2,3 +2,4 @@
 
 mod callers_4a;
 mod direct;
+mod limit_4c;

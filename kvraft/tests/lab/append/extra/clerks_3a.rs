@@ -15,9 +15,10 @@ use super::calls::{Call, Write};
 use super::retries::NO_DETECTION;
 use super::stage::{ANSWER_TIME, Stage, short_name};
 use super::tap::{SentRequest, TappedClerk};
-use super::timing::{ReturnedCall, check_retries};
+use super::timing::ReturnedCall;
 use super::wrong_values::{Hints, stale_get_finding};
 use crate::harness::Servers;
+use crate::harness::call_record::Penalty;
 
 /// The one-way latency of a link that is so slow that its server seems silent to a clerk.
 const SILENT_LATENCY: Duration = Duration::from_secs(5);
@@ -182,12 +183,14 @@ fn silent_links() -> LinkFaults {
 }
 
 /// No server replies for a while, and the deadline is centuries away. Catches: a timeout that is
-/// too long, even if only that of Gets, or that is a share of the time left.
+/// too long, even if only that of Gets, or that is a share of the time left, and a clerk that gives
+/// a silent server several tries.
 #[test]
 fn a_clerk_waits_two_seconds_at_most_kv3a() {
     lab_test!(TestOptions::default().without_pauses(), || {
         tester::require_simulator("measure how long a clerk waits");
         let mut stage = Stage::new("Test: the timeout of a clerk (3A)");
+        Penalty::Failure.enforce();
         let clerk_a = stage.clerk("clerk A");
         stage.write_quietly(&clerk_a, Write::Put("a"), "key");
 
@@ -201,11 +204,8 @@ fn a_clerk_waits_two_seconds_at_most_kv3a() {
             stage.add_step(began, &[&clerk_a.node()], text);
             let task = call.spawn(&clerk_a, "key", labrpc::NEVER);
 
-            // Watch the clerk for longer than it may wait for one server.
-            labrt::sleep(Duration::from_secs(3));
-            let hint = "how long does the clerk wait for one server?";
-            check_retries(&mut stage, &clerk_a, began..run_time(), hint);
-
+            // The clerk has time for each server, and its waits are checked when it returns.
+            labrt::sleep(Duration::from_secs(7));
             clerk_a.reconnect();
             let (result, ended) = AppendHarness::join(task);
             stage.expect_answer(&clerk_a, &call_text, began..ended, result);
@@ -247,6 +247,7 @@ fn a_call_outlasts_a_long_outage_kv3a() {
     lab_test!(TestOptions::default().without_pauses(), || {
         tester::require_simulator("let a long outage pass in an instant");
         let mut stage = Stage::new("Test: a long outage (3A)");
+        Penalty::Failure.enforce();
         let clerk_a = stage.clerk("clerk A");
         stage.write(&clerk_a, Write::Put("a"), "key");
 
@@ -265,9 +266,6 @@ fn a_call_outlasts_a_long_outage_kv3a() {
             let returned =
                 ReturnedCall { caller: &caller, call, limit, time: began..ended, result };
             returned.check_outlasted(&mut stage, OUTAGE);
-
-            let hint = "do the clerk's pauses grow with each attempt?";
-            check_retries(&mut stage, &caller, began..ended, hint);
             stage.expect_answer(&caller, &call.describe("key"), began..ended, result);
         }
         stage.expect_value("key", "ab", &write.describe("key"), Hints::default());

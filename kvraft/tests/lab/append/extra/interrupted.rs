@@ -6,10 +6,12 @@
 use tester::kv::Scenarios;
 use tester::lab_test;
 
+use crate::harness::call_record::Penalty;
 use crate::harness::{MAX_RAFT_STATE, Servers};
 
 /// Runs `body` on a Raft with the paper's rules alone, where an isolated leader keeps its role.
 fn run(title: &str, servers: Servers, body: fn(&mut Scenarios)) {
+    Penalty::FailureAtEnd.enforce();
     let (harness, replicas) = servers.on_plain_raft().set_up();
     harness.cluster().begin(title);
 

@@ -24,6 +24,7 @@ use tester::{Finding, Findings, Group, ServerName, run_time};
 use super::calls::Write;
 use super::tap::{SentRequest, TappedClerk};
 use super::wrong_values::{Hints, Mismatch, stale_get_finding};
+use crate::harness::call_record::Penalty;
 use crate::harness::{Running, Servers};
 
 /// The time that a call gets while a majority is running. It allows for several elections, and for
@@ -57,6 +58,7 @@ impl Stage {
 
     /// Starts these servers, and prints the test's title.
     pub fn with(servers: Servers, title: &str) -> Stage {
+        Penalty::FailureAtEnd.enforce();
         let (harness, replicas) = servers.set_up();
         harness.cluster().begin(title);
         let group = harness.cluster().group(0);

@@ -6,10 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvraft::append::Clerk;
 use labrpc::{Answer, ClientEnd, LinkFaults, Request, Transport};
 use parking_lot::Mutex;
 use tester::{Client, Cluster, ServerName, run_time};
+
+use crate::append::harness::CheckedClerk;
 
 /// One request of a clerk.
 #[derive(Clone)]
@@ -50,7 +51,7 @@ struct Record {
 pub struct TappedClerk {
     /// What reports call it, such as `clerk A`.
     pub name: String,
-    pub clerk: Arc<Clerk>,
+    pub clerk: Arc<CheckedClerk>,
     pub client: Client,
     /// The simulator does not know this lock, so it must never be held while a request or a reply
     /// is passed on.
@@ -73,7 +74,7 @@ impl TappedClerk {
                 record: Arc::clone(&record),
             }))
         };
-        let clerk = Clerk::new(servers.into_iter().map(tap).collect()).expect("there are servers");
+        let clerk = CheckedClerk::new(&client, servers.into_iter().map(tap).collect());
         TappedClerk { name: name.to_owned(), clerk: Arc::new(clerk), client, record }
     }
 

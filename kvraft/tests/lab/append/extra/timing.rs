@@ -1,4 +1,4 @@
-//! Checks of how long a clerk waits: between two requests, and before its call returns.
+//! Checks of when a call returns that gets no answer.
 //!
 //! The tests in `clerks_3a.rs` withhold all answers from a clerk, and then use these checks. One
 //! that fails adds the relevant steps to the [`Stage`]'s report, and ends the test. Wrong timing
@@ -11,44 +11,8 @@ use kvapi::Error;
 use tester::Finding;
 
 use super::calls::Call;
-use super::stage::{Stage, short_name};
+use super::stage::Stage;
 use super::tap::TappedClerk;
-
-/// Fails the test if `caller` has sent no request for longer than the guide allows, during a call
-/// that took this `time`.
-#[track_caller]
-pub fn check_retries(
-    stage: &mut Stage,
-    caller: &TappedClerk,
-    time: Range<Duration>,
-    hint: &'static str,
-) {
-    /// 2 s for one server, 100 ms for a pause, and some slack.
-    const MAX_GAP: Duration = Duration::from_millis(2500);
-
-    let mut sent = caller.sent_since(time.start);
-    sent.retain(|request| request.at <= time.end);
-
-    for (position, request) in sent.iter().enumerate() {
-        let gap_end = sent.get(position + 1).map_or(time.end, |next| next.at);
-        let gap = gap_end - request.at;
-        if gap <= MAX_GAP {
-            continue;
-        }
-
-        let server = short_name(request.to);
-        let text = format!("{} sends a request to {server}", caller.name);
-        stage.add_step(request.at, &[&caller.node(), &request.to], text);
-        stage.add_step(gap_end, &[&caller.node()], "it has sent nothing since");
-
-        let seconds = gap.as_secs_f64();
-        let observed =
-            format!("after a request to {server}, the clerk sent nothing for {seconds:.1} s");
-        stage.fail(
-            Finding::new("a clerk tries again within 2.1 s", observed).not_safety().hint(hint),
-        );
-    }
-}
 
 /// A call about the key `"key"` that has returned, and whose duration is to be checked.
 pub struct ReturnedCall<'a> {

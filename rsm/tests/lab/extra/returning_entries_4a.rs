@@ -1,0 +1,140 @@
+//! Part 4A: a server loses its own entries, reuses their indexes, and then gets them back.
+//!
+//! This is Figure 8 of the Raft paper, which needs five servers. The numbers are terms:
+//!
+//! ```text
+//!         S0 leads   S4 leads   S0 leads   S1 leads
+//!   S0    1 1 1 1    2          2 3 3 3    1 1 1 1    the callers of term 3 must get errors
+//!   S1    1 1 1 1    1 1 1 1    1 1 1 1    1 1 1 1
+//!   S4               2          2          1 1 1 1    S2 and S3 only vote
+//! ```
+
+use std::time::Duration;
+
+use labrpc::LinkFaults;
+use labrt::JoinHandle;
+use tester::{TestOptions, fatal, lab_test, run_time};
+
+use super::{PROGRESS_TIME, catch_up, strict, wait_for_callers, wait_until};
+use crate::counter::Request;
+use crate::harness::{Conditions, Fixture};
+
+// A Raft with rules of its own may refuse one of the elections, so the test does not demand them.
+labrt::marks! {
+    enum Figure8 in "entries that return" {
+        Staged = "all four leaders are elected",
+    }
+}
+
+const ALL: [usize; 5] = [0, 1, 2, 3, 4];
+const VOTERS: [usize; 2] = [2, 3];
+
+/// In each of its terms, S0 has enough callers for their indexes to overlap.
+const CALLERS: usize = 6;
+
+/// The latency of every call. It gives the test time to cut a link between two calls.
+const LATENCY: Duration = Duration::from_millis(10);
+
+/// A few heartbeats, in which a leader brings a follower up to date.
+const REPLICATION_TIME: Duration = Duration::from_millis(500);
+
+/// The clock rate, in percent, of the servers that are not meant to call an election.
+const SLOW_CLOCK: u32 = 20;
+
+/// Catches: a reader that recognises a caller's entry by its index and the server that proposed it.
+#[test]
+fn an_earlier_entry_of_the_same_server_answers_no_caller_4a() {
+    lab_test!(TestOptions::default().without_pauses(), || {
+        tester::require_simulator("change a server's clock");
+        let conditions = Conditions { is_plain_raft: true, ..strict(None) };
+        let fixture = Fixture::with_servers("Test entries that return", conditions, ALL.len());
+
+        // The witness ends the run if a caller gets another one's reply.
+        let mut callers = Vec::new();
+        Figure8::declare();
+        if stage_figure_8(&fixture, &mut callers) {
+            Figure8::Staged.reach();
+        }
+        for server in ALL {
+            fixture.group().set_clock_rate(server, 100);
+            let_call(&fixture, server, &ALL);
+        }
+
+        catch_up(&fixture);
+        if !wait_for_callers(&callers) {
+            fatal!("`submit` still waits {} s after the last fault", PROGRESS_TIME.as_secs());
+        }
+        fixture.finish();
+    });
+}
+
+/// Goes through the four steps of the picture. Returns `false` if an election has not succeeded.
+fn stage_figure_8(fixture: &Fixture, callers: &mut Vec<JoinHandle<()>>) -> bool {
+    let mut submit_at = |server: usize, count: usize| {
+        for _ in 0..count {
+            callers.extend(fixture.spawn(1, move |fixture| {
+                let _ = fixture.submit(server, Request::Inc);
+            }));
+            labrt::sleep(LATENCY / 2); // so that each request gets an entry of its own
+        }
+    };
+
+    // Only S1 gets the entries of S0, and only S0 gets the entry of S4.
+    for (leader, follower, requests) in [(0, 1, CALLERS), (4, 0, 1)] {
+        if !elect(fixture, leader) {
+            return false;
+        }
+        let_call(fixture, leader, &[follower]);
+        submit_at(leader, requests);
+        labrt::sleep(REPLICATION_TIME);
+    }
+
+    // S0 leads again, and does not learn that S1 succeeds it and commits the first entries.
+    if !elect(fixture, 0) || !elect(fixture, 1) {
+        return false;
+    }
+    let_call(fixture, 1, &VOTERS);
+    submit_at(1, 1);
+    labrt::sleep(REPLICATION_TIME);
+
+    // They return to S0 while new callers wait at their indexes.
+    submit_at(0, CALLERS);
+    let_call(fixture, 1, &ALL);
+    labrt::sleep(REPLICATION_TIME);
+    true
+}
+
+/// Lets the voters elect `candidate`, and returns whether they have. From then on no server can
+/// call another, so not even the new leader's first heartbeat arrives.
+fn elect(fixture: &Fixture, candidate: usize) -> bool {
+    for server in ALL {
+        let_call(fixture, server, &[]);
+        fixture.group().set_clock_rate(server, if server == candidate { 100 } else { SLOW_CLOCK });
+    }
+
+    let deadline = run_time() + PROGRESS_TIME;
+    while run_time() < deadline {
+        // Cut the links while the requests for votes are in flight. They still get their replies.
+        let term = fixture.state(candidate).term;
+        let_call(fixture, candidate, &VOTERS);
+        while fixture.state(candidate).term == term && run_time() < deadline {
+            labrt::sleep(LATENCY / 2);
+        }
+        labrt::sleep(LATENCY / 2);
+        let_call(fixture, candidate, &[]);
+
+        if wait_until(4 * LATENCY, || fixture.state(candidate).is_leader()) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Drops the requests of `server`, except those to `receivers`.
+fn let_call(fixture: &Fixture, server: usize, receivers: &[usize]) {
+    for peer in ALL {
+        let cut_requests = !receivers.contains(&peer);
+        let faults = LinkFaults { cut_requests, latency: LATENCY, ..LinkFaults::default() };
+        fixture.group().set_link(server, peer, faults);
+    }
+}

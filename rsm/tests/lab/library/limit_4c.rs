@@ -1,0 +1,12 @@
+//! The library keeps the promise of [`rsm::Options::max_raft_state`], which is more than lab 4 asks.
+
+use tester::lab_test;
+
+use crate::extra::limits_4c::check_log_at_rest;
+use crate::snapshot_4c::MAX_RAFT_STATE;
+
+/// Catches: a snapshot that is taken only beyond the limit.
+#[test]
+fn the_log_of_an_idle_server_is_within_its_limit_4c() {
+    lab_test!(|| check_log_at_rest("Test the log of an idle server", MAX_RAFT_STATE));
+}
