@@ -51,8 +51,9 @@ pub trait Clerk {
     ///   if the request was sent more than once, a delayed copy can still succeed once the key has
     ///   reached `version`. That cannot happen with a version that you have read.
     /// * [`Error::Version`]: the key has another version. Nothing has changed.
-    /// * [`Error::Maybe`]: the Put was executed once or not at all. A [`get`](Clerk::get) may show
-    ///   which.
+    /// * [`Error::Maybe`]: a server has rejected a retry for its version, so an earlier copy was
+    ///   executed or none was. A [`get`](Clerk::get) may show which. A call that has no answer
+    ///   never returns this error: it keeps asking.
     /// * [`Error::TooLarge`]: the key or the value is too long. Nothing has changed.
     fn put(&self, key: &str, value: &str, version: Version) -> Result<(), Error> {
         self.put_until(NEVER, key, value, version)

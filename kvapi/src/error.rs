@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 /// |---|---|---|---|
 /// | [`NoKey`](Error::NoKey) | server | clerk, application | not executed |
 /// | [`Version`](Error::Version) | server | clerk, application | not executed |
-/// | [`Maybe`](Error::Maybe) | clerk | application | executed once or not at all |
+/// | [`Maybe`](Error::Maybe) | clerk | application | a retry was rejected: executed once or not at all |
 /// | [`WrongLeader`](Error::WrongLeader) | server | clerk | ask another server |
 /// | [`WrongGroup`](Error::WrongGroup) | server | clerk | fetch the configuration again |
 /// | [`TooLarge`](Error::TooLarge) | clerk, server | application | not executed |
@@ -31,8 +31,8 @@ pub enum Error {
     NoKey,
     /// The key has another version than the Put names. Get the key again, then decide.
     Version,
-    /// The Put was sent more than once, and one of the copies may have been executed; at most one
-    /// was. Get the key to find out.
+    /// A server has rejected a retry of the Put, and an earlier copy may have been executed; at
+    /// most one was. Get the key to find out. A call without an answer ends with `TimedOut`.
     Maybe,
     /// This server does not lead its group, or it lost its leadership before it could answer.
     WrongLeader,

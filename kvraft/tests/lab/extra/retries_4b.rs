@@ -1,7 +1,7 @@
 //! Part 4B: which server a clerk asks, when it moves on to the next one, and when it gives up.
 //!
-//! The harness's clerk checks these rules in every call (`checked_clerk.rs`), so the tests here only
-//! create the situations. Calls through the harness also go into a history that is checked for
+//! The harness's clerk checks these rules in every call (`checked_clerk.rs`), so the tests here
+//! only create the situations. Calls through the harness also go into a history that is checked for
 //! linearizability at the end. "Catches" lists the mistakes that a test exposes.
 
 use std::time::Duration;
@@ -160,7 +160,8 @@ fn a_clerk_leaves_a_cut_off_leader() {
             };
             if result == Err(Error::TimedOut) {
                 fatal!(
-                    "a {call} has had no answer for {TIME_LIMIT:?} after the leader S{leader} was                      cut off, although its clerk reaches the other two servers\n\
+                    "a {call} has had no answer for {TIME_LIMIT:?} after the leader S{leader} was \
+                     cut off, although its clerk reaches the other two servers\n\
                      hint: how long does the clerk wait for one server?"
                 );
             }

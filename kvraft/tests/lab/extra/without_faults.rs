@@ -2,8 +2,8 @@
 //!
 //! Under faults almost any result is legal, so the other random tests cannot tell a service that
 //! makes its clerks wait and retry from one that does not. Here each [`Round`] has other latencies,
-//! clerks and requests, but no fault. Every call must be answered, no Put may return `ErrMaybe`, and
-//! the log must shrink afterwards.
+//! clerks and requests, but no fault. Every call must be answered, no Put may return `ErrMaybe`,
+//! and the log must shrink afterwards.
 
 use std::time::Duration;
 

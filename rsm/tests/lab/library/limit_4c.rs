@@ -1,4 +1,4 @@
-//! The library keeps the promise of [`rsm::Options::max_raft_state`], which is more than lab 4 asks.
+//! The library keeps the promise of [`rsm::Options::max_raft_state`], which lab 4 does not ask.
 
 use tester::lab_test;
 
