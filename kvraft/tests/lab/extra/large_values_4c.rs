@@ -15,7 +15,11 @@ const ROUNDS: usize = 2;
 const PUTS: usize = 5;
 const VALUE_BYTES: usize = MAX_RAFT_STATE / 2;
 
-/// Catches: a snapshot after a fixed number of commands, or a size that is checked only that often.
+/// The last Put exceeds twice the limit by itself.
+const LAST_VALUE_BYTES: usize = 5 * MAX_RAFT_STATE / 2;
+
+/// Catches: a snapshot after a fixed number of commands, a size that is checked only that often,
+/// and one that is checked before each command instead of after it.
 #[test]
 fn a_few_large_puts_cause_a_snapshot_4c() {
     lab_test!(|| {
@@ -34,8 +38,27 @@ fn a_few_large_puts_cause_a_snapshot_4c() {
             let requests = format!("{PUTS} Puts of {VALUE_BYTES} bytes each");
             check_logs_are_trimmed(&group, &requests, began_at);
         }
+
+        let began_at = run_time();
+        harness.put_at_least_once(&clerk, "k", &tester::randstring(LAST_VALUE_BYTES), version);
+        check_last_put_is_in_snapshots(&group, began_at);
         harness.cleanup();
     });
+}
+
+/// Fails the test if a server keeps the last Put in its log. A Raft may retain the last entry of a
+/// snapshot, so only a server whose snapshot lacks the value is blamed.
+fn check_last_put_is_in_snapshots(group: &Group, began_at: Duration) {
+    let time = began_at..run_time();
+    labrt::sleep(Duration::from_secs(1));
+    for server in 0..group.n() {
+        let disk = group.persister(server);
+        if disk.raft_state_size() > 2 * MAX_RAFT_STATE && disk.snapshot_size() < LAST_VALUE_BYTES {
+            let requests = format!("the requests of one Put of {LAST_VALUE_BYTES} bytes");
+            let finding = long_log_finding(group, server, &requests, time);
+            Findings::of_run().fail(finding.hint("is the size checked after each command?"));
+        }
+    }
 }
 
 /// Fails the test if a server still has more than twice the limit one second from now. `requests`

@@ -195,6 +195,30 @@ fn a_server_whose_raft_is_killed_sends_clerks_on_4b() {
     });
 }
 
+/// All servers restart before each call, so the leader has executed nothing when it gets the
+/// request. Catches: a handler that looks at the machine before its entry is executed.
+#[test]
+fn a_call_follows_a_restart_4b() {
+    lab_test!(|| {
+        let (harness, _) = Servers::new(3).start_versioned("Test: calls after restarts (4B)");
+        let clerk = harness.make_clerk();
+        let group = harness.cluster().group(0);
+        let restart_all = || {
+            group.shutdown();
+            group.start_servers();
+        };
+        let version = harness.put_at_least_once(&clerk, "k", "v", Version::ZERO);
+
+        // All results are checked as part of the history.
+        restart_all();
+        let _ = harness.get(&clerk, "k");
+        restart_all();
+        let _ = harness.put(&clerk, "k", "w", version);
+        let _ = harness.get(&clerk, "k");
+        harness.cleanup();
+    });
+}
+
 /// The leader is killed when its followers have a Put, but it has not seen their replies. The next
 /// leader commits the Put, and rejects the retry. Catches: the belief that a request has had no
 /// effect if its server was shut down, which makes the clerk return `ErrVersion`.

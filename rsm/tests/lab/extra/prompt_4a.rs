@@ -15,7 +15,7 @@ use tester::{Finding, Findings, Group, TestOptions, fatal, lab_test, run_time};
 
 use super::{
     Load, PROGRESS_TIME, catch_up, drop_replies_to, drop_requests_from, heal_links_from, strict,
-    wait_until,
+    wait_for_callers, wait_until,
 };
 use crate::counter::Request;
 use crate::harness::{Conditions, ERROR_KIND_RULE, Fixture, REFUSAL_RULE, SERVERS};
@@ -244,15 +244,16 @@ fn reconnect_under_load(fixture: &Fixture, callers: WaitingCallers, old_term: Te
     let deposed_at = wait_for_step_down(fixture, &group, leader, old_term);
 
     let busy_until = run_time() + RELEASE_TIME;
-    fixture.spawn(1, move |fixture| {
+    let refused = fixture.spawn(1, move |fixture| {
         while run_time() < busy_until {
-            let _ = fixture.submit(leader, Request::Inc);
+            check_prompt_refusal(fixture, leader);
             labrt::sleep(BUSY_PAUSE);
         }
     });
     let event = "its Raft has seen a higher term, in which entries keep arriving";
     callers.must_return(fixture, event, deposed_at);
 
+    wait_for_callers(&refused);
     heal_links_from(fixture, leader);
     load.end();
 }

@@ -3,11 +3,13 @@
 //! This is Figure 8 of the Raft paper, which needs five servers. The numbers are terms:
 //!
 //! ```text
-//!         S0 leads   S4 leads   S0 leads   S1 leads
-//!   S0    1 1 1 1    2          2 3 3 3    1 1 1 1    the callers of term 3 must get errors
-//!   S1    1 1 1 1    1 1 1 1    1 1 1 1    1 1 1 1
-//!   S4               2          2          1 1 1 1    S2 and S3 only vote
+//!         S0 leads twice   S4 leads   S0 leads   S1 leads
+//!   S0    1 2 2 2          3          3 4 4 4    1 2 2 2    the callers of term 4 must get errors
+//!   S1    1 2 2 2          1 2 2 2    1 2 2 2    1 2 2 2
+//!   S4                     3          3          1 2 2 2    S2 and S3 only vote
 //! ```
+//!
+//! S0 restarts before terms 2 and 4, so that even a count of its requests agrees at each index.
 
 use std::time::Duration;
 
@@ -15,14 +17,14 @@ use labrpc::LinkFaults;
 use labrt::JoinHandle;
 use tester::{TestOptions, fatal, lab_test, run_time};
 
-use super::{PROGRESS_TIME, catch_up, strict, wait_for_callers, wait_until};
+use super::{PROGRESS_TIME, catch_up, heal_links_from, strict, wait_for_callers, wait_until};
 use crate::counter::Request;
 use crate::harness::{Conditions, Fixture};
 
 // A Raft with rules of its own may refuse one of the elections, so the test does not demand them.
 labrt::marks! {
     enum Figure8 in "entries that return" {
-        Staged = "all four leaders are elected",
+        Staged = "all five leaders are elected",
     }
 }
 
@@ -32,7 +34,7 @@ const VOTERS: [usize; 2] = [2, 3];
 /// In each of its terms, S0 has enough callers for their indexes to overlap.
 const CALLERS: usize = 6;
 
-/// The latency of every call. It gives the test time to cut a link between two calls.
+/// The latency of a call. It gives the test time to cut a link between two calls.
 const LATENCY: Duration = Duration::from_millis(10);
 
 /// A few heartbeats, in which a leader brings a follower up to date.
@@ -41,7 +43,8 @@ const REPLICATION_TIME: Duration = Duration::from_millis(500);
 /// The clock rate, in percent, of the servers that are not meant to call an election.
 const SLOW_CLOCK: u32 = 20;
 
-/// Catches: a reader that recognises a caller's entry by its index and the server that proposed it.
+/// Catches: a reader that recognises a caller's entry by its index and the server that proposed it,
+/// with or without a counter that starts over at a restart.
 #[test]
 fn an_earlier_entry_of_the_same_server_answers_no_caller_4a() {
     lab_test!(TestOptions::default().without_pauses(), || {
@@ -68,7 +71,7 @@ fn an_earlier_entry_of_the_same_server_answers_no_caller_4a() {
     });
 }
 
-/// Goes through the four steps of the picture. Returns `false` if an election has not succeeded.
+/// Goes through the steps of the picture. Returns `false` if an election has not succeeded.
 fn stage_figure_8(fixture: &Fixture, callers: &mut Vec<JoinHandle<()>>) -> bool {
     let mut submit_at = |server: usize, count: usize| {
         for _ in 0..count {
@@ -80,13 +83,16 @@ fn stage_figure_8(fixture: &Fixture, callers: &mut Vec<JoinHandle<()>>) -> bool 
     };
 
     // Only S1 gets the entries of S0, and only S0 gets the entry of S4.
-    for (leader, follower, requests) in [(0, 1, CALLERS), (4, 0, 1)] {
+    for (leader, follower, requests) in [(0, 1, 1), (0, 1, CALLERS), (4, 0, 1)] {
         if !elect(fixture, leader) {
             return false;
         }
         let_call(fixture, leader, &[follower]);
         submit_at(leader, requests);
         labrt::sleep(REPLICATION_TIME);
+        fixture.group().shutdown_server(0);
+        fixture.group().start_server(0);
+        fixture.group().connect_one(0);
     }
 
     // S0 leads again, and does not learn that S1 succeeds it and commits the first entries.
@@ -97,9 +103,9 @@ fn stage_figure_8(fixture: &Fixture, callers: &mut Vec<JoinHandle<()>>) -> bool 
     submit_at(1, 1);
     labrt::sleep(REPLICATION_TIME);
 
-    // They return to S0 while new callers wait at their indexes.
+    // They return to S0 while new callers wait at their indexes, too quickly for a poll of the term.
     submit_at(0, CALLERS);
-    let_call(fixture, 1, &ALL);
+    heal_links_from(fixture, 1);
     labrt::sleep(REPLICATION_TIME);
     true
 }

@@ -49,7 +49,7 @@ impl StalledCallers {
         for point in 0..=STALL_POINTS {
             let fixture = fixture.clone();
             let number = fixture.witness.record_submission(server);
-            let is_stalled = point > 0;
+            let is_stalled = point > 0 && !stall.is_zero();
             let plan = is_stalled.then_some(Stall { point, length: stall });
             let submit = move || drop(fixture.submit_numbered(server, number, plan));
             let task = labrt::spawn_named("submitter", submit);
@@ -88,7 +88,12 @@ impl StalledCallers {
         let mut finding = Finding::new("every caller returns", observed)
             .not_safety()
             .nodes([fixture.group().server_name(server)]);
-        if is_stalled {
+        let group = fixture.group();
+        if !group.is_running(server) {
+            finding = finding.hint("can a caller enter the table after the reader has exited?");
+        } else if group.node(server).has_received_snapshot() {
+            finding = finding.hint("does a caller return if a snapshot has covered its entry?");
+        } else if is_stalled {
             finding = finding.hint(if is_executed {
                 "can the caller miss its reply during a stall?"
             } else {
@@ -114,6 +119,18 @@ pub fn depose_with_callers(fixture: &Fixture, commits: usize) {
     fixture.group().connect_one(leader);
     callers.must_return(fixture, "its server was cut off, replaced as leader, and reconnected");
     heal_links_from(fixture, leader);
+}
+
+/// Cuts off the leader, lets a successor commit `commits` entries if any, and returns the old
+/// leader. Callers that begin after such commits are deposed within a heartbeat of its return, so
+/// they neither time out first, nor use up their stalls on polls.
+pub fn isolate_leader(fixture: &Fixture, commits: usize) -> usize {
+    catch_up(fixture);
+    let leader = fixture.disconnect_leader();
+    for _ in 0..commits {
+        fixture.inc();
+    }
+    leader
 }
 
 /// What [`depose_and_re_elect`] does, for a report.

@@ -10,13 +10,17 @@
 
 use std::time::Duration;
 
+use labrpc::LinkFaults;
 use tester::{fatal, lab_test};
 
 use super::stalled_callers::{
     LONG_STALL, RE_ELECTION_EVENT, STALLED_CALLERS, StalledCallers, depose_and_re_elect,
-    depose_with_callers,
+    depose_with_callers, isolate_leader,
 };
-use super::{Load, catch_up, drop_requests_from, heal_all_links, strict, wait_until};
+use super::{
+    Load, catch_up, drop_requests_from, heal_all_links, rig_election_for, set_links_from, strict,
+    wait_for_leader, wait_until,
+};
 use crate::counter::Request;
 use crate::harness::{Conditions, Fixture, SERVERS};
 
@@ -57,16 +61,61 @@ fn a_leader_is_deposed_while_its_callers_stall_4a() {
 #[test]
 fn a_leader_is_re_elected_while_its_callers_stall_4a() {
     lab_test!(|| {
-        let fixture = Fixture::with("Test stalled callers of a re-elected leader", strict(None));
+        let conditions = Conditions { is_plain_raft: true, ..strict(None) };
+        let fixture = Fixture::with("Test stalled callers of a re-elected leader", conditions);
+        for commits in [0, STALLED_CALLERS] {
+            // The stall must outlast two elections.
+            let leader = isolate_leader(&fixture, commits);
+            let callers = StalledCallers::start(&fixture, leader, 2 * LONG_STALL);
+            depose_and_re_elect(&fixture, leader);
+            callers.must_return(&fixture, RE_ELECTION_EVENT);
+            heal_all_links(&fixture);
+        }
         catch_up(&fixture);
+        fixture.finish();
+    });
+}
 
-        // The stall must outlast two elections.
-        let leader = fixture.disconnect_leader();
-        let callers = StalledCallers::start(&fixture, leader, 2 * LONG_STALL);
-        depose_and_re_elect(&fixture, leader);
-        callers.must_return(&fixture, RE_ELECTION_EVENT);
+/// Every task of rsm that polls is stalled while the leader is deposed and elected again. It then
+/// stays idle in the first round, and always has a new caller in the second. Catches: a task that
+/// watches only the role for all callers, and one that ends the new term's callers with the old.
+#[test]
+fn a_leader_is_re_elected_while_its_tasks_stall_4a() {
+    /// Each stall lasts at least half of this, which is enough for two elections.
+    const STALL: Duration = Duration::from_secs(16);
+    /// A task that watches the term must wake up within this time.
+    const POLL_TIME: Duration = Duration::from_millis(500);
 
-        heal_all_links(&fixture);
+    lab_test!(|| {
+        tester::require_simulator("stall a task");
+        let conditions = Conditions { is_plain_raft: true, has_long_stalls: true, ..strict(None) };
+        let fixture = Fixture::with("Test stalled tasks of a re-elected leader", conditions);
+        for is_busy in [false, true] {
+            let leader = isolate_leader(&fixture, 0);
+            let callers = StalledCallers::start(&fixture, leader, Duration::ZERO);
+            labrt::sleep(Duration::from_millis(100)); // lets them propose their requests
+
+            let stalling = tester::stall_tasks("rsm/src", 1, STALL);
+            labrt::sleep(POLL_TIME);
+            drop(stalling);
+
+            wait_for_leader(&fixture);
+            rig_election_for(&fixture, leader);
+            fixture.group().connect_one(leader);
+            let load = is_busy.then(|| {
+                let latency = Duration::from_millis(50);
+                set_links_from(&fixture, leader, LinkFaults { latency, ..LinkFaults::default() });
+                Load::start(&fixture, 1, Duration::ZERO)
+            });
+
+            labrt::sleep(STALL);
+            callers
+                .must_return(&fixture, "its tasks were stalled while it was deposed and elected");
+            heal_all_links(&fixture);
+            if let Some(load) = load {
+                load.end();
+            }
+        }
         catch_up(&fixture);
         fixture.finish();
     });

@@ -48,7 +48,8 @@ fn submit_without_early_error(fixture: &Fixture, leader: usize) {
         fatal!(
             "`submit` at S{leader} returns {error:?} after {:.1} ms, although S{leader} \
              has led all that time; this breaks the rule \"{LEADER_REPLY_RULE}\"\n\
-             hint: does `submit` have a timeout of less than 500 ms?",
+             hint: does `submit` have a timeout of less than 500 ms, or give up just before its \
+             reply arrives?",
             waited.as_secs_f64() * 1e3
         );
     }

@@ -4,7 +4,7 @@
 //! Errors are checked here. A server whose term or role has changed during the call may return any
 //! error, but otherwise:
 //!
-//! - a leader must not fail a request that it has executed promptly;
+//! - a leader must not fail a request that it has executed promptly, nor any before a timeout;
 //! - a running leader must not return `ShutDown`;
 //! - a running follower may return only `WrongLeader`.
 
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use raft::{Role, Status};
 use rsm::SubmitError;
-use tester::{Finding, Findings, fatal};
+use tester::{Finding, Findings, fatal, run_time};
 
 use super::{ERROR_KIND_RULE, Fixture, LEADER_REPLY_RULE, REFUSAL_RULE};
 use crate::counter::{Reply, Request};
@@ -22,6 +22,10 @@ use crate::witness::OWN_REPLY_RULE;
 /// Less than the shortest timeout that `submit` may have. If a leader executes a request within
 /// this time, a timeout cannot explain an error.
 const PROMPT_EXECUTION: Duration = Duration::from_millis(300);
+
+/// The hint for an error that comes before the server has executed the request.
+const EARLY_ERROR_HINT: &str = "what has ended this caller: a short timeout, an entry or a caller \
+                                from an earlier term, or the change to this term?";
 
 impl Fixture {
     /// Submits a request to one server. The witness checks increments.
@@ -47,6 +51,7 @@ impl Fixture {
         let handle = self.rsm(server);
         let current_state = || handle.call(|rsm| rsm.raft().state());
         let before = current_state();
+        let called_at = run_time();
 
         if let Some(stall) = stall
             && tester::simulator_can("stall a task")
@@ -65,7 +70,13 @@ impl Fixture {
                 "`submit` at S{server} returns {other:?} for an increment; this breaks the rule \
                  \"{OWN_REPLY_RULE}\""
             ),
-            Err(error) => self.check_error(server, number, error, before, current_state),
+            Err(error) => {
+                let waited = run_time() - called_at;
+                self.check_error(server, number, error, before, current_state);
+                if before.is_leader() && waited < PROMPT_EXECUTION {
+                    self.check_early_error(server, number, error, || current_state() == before);
+                }
+            }
         }
         outcome
     }
@@ -109,6 +120,32 @@ impl Fixture {
         }
     }
 
+    /// Checks an error that a leader has returned too soon for a timeout. Its only excuse is that
+    /// the server has not stayed the leader.
+    fn check_early_error(
+        &self,
+        server: usize,
+        number: usize,
+        error: &SubmitError,
+        has_stayed_leader: impl Fn() -> bool,
+    ) {
+        let is_lab_error = matches!(error, SubmitError::WrongLeader | SubmitError::TimedOut);
+        if !is_lab_error || !self.group().is_running(server) || !has_stayed_leader() {
+            return;
+        }
+
+        let observed = format!(
+            "`submit` at S{server} returns {error:?} for #{number} within {} ms, but S{server} has \
+             led all the time",
+            PROMPT_EXECUTION.as_millis()
+        );
+        let finding = Finding::new(LEADER_REPLY_RULE, observed)
+            .not_safety()
+            .hint(EARLY_ERROR_HINT)
+            .nodes([self.group().server_name(server)]);
+        self.record_finding(self.witness.with_request(finding, number));
+    }
+
     /// Fails the test, because `submit` has returned an error without a reason: its server was the
     /// leader throughout, and executed the request. `took` is the time from submission to
     /// execution.
@@ -124,8 +161,8 @@ impl Fixture {
              time, and has executed the request after {:.1} ms",
             took.as_secs_f64() * 1e3
         );
-        let hint = "can the reply come before the caller is registered? Can another entry, or the \
-                    change to this term, end a caller of this term?";
+        let hint = "can the reply come before the caller is registered, or just after it has given \
+                    up? Can another entry, or the change to this term, end a caller of this term?";
         let finding = Finding::new(LEADER_REPLY_RULE, observed)
             .not_safety()
             .hint(hint)

@@ -25,8 +25,8 @@ const SILENT_LATENCY: Duration = Duration::from_secs(5);
 
 // ---- Writes that are not duplicates ----
 
-/// A clerk appends the same letter twice. Catches: duplicates that are recognised by their content,
-/// and a clerk's first write being lost.
+/// A clerk appends the same letter twice, and then empties the value. Catches: duplicates that are
+/// recognised by their content, a clerk's first write being lost, and an empty Put that is ignored.
 #[test]
 fn equal_writes_all_count_kv3a() {
     lab_test!(|| {
@@ -41,6 +41,13 @@ fn equal_writes_all_count_kv3a() {
         let hint = "what distinguishes the clerk's second call from a retry of its first?";
         let call_text = format!("a second {}", write.describe("key"));
         stage.expect_value("key", "aa", &call_text, Hints::if_lost(hint));
+
+        stage.write(&clerk_a, Write::Put(""), "key");
+        let found = stage.read("key");
+        if !found.is_empty() {
+            let observed = format!("after Put(key, \"\"), Get(key) returns the stale {found:?}");
+            stage.fail(Finding::new("an acknowledged write is not lost, even if empty", observed));
+        }
         stage.finish();
     });
 }
@@ -320,6 +327,26 @@ fn let_clerk_find_leader(stage: &mut Stage, clerk_a: &TappedClerk, key: &str) ->
     let leader = stage.wait_for_leader();
     stage.write_and_expect(clerk_a, Write::Append("a"), key, "a", Hints::default());
     leader
+}
+
+/// The first request after a restart of all servers is a Get, so the leader has executed nothing
+/// yet. Catches: a handler that reads the value before its entry is executed.
+#[test]
+fn a_get_follows_a_restart_kv3a() {
+    lab_test!(|| {
+        let mut stage = Stage::new("Test: a Get after a restart (3A)");
+        let clerk_a = stage.clerk("clerk A");
+        let write = Write::Put("a");
+        stage.write_and_expect(&clerk_a, write, "key", "a", Hints::default());
+
+        stage.group.shutdown();
+        stage.group.start_servers();
+        stage.add_step_now(&[&stage.group.server_name(0)], "all servers restart");
+        let hint = "does each Get go through the log, and read the state only when its entry is \
+                    applied?";
+        stage.expect_value("key", "a", &write.describe("key"), Hints::if_lost(hint));
+        stage.finish();
+    });
 }
 
 /// Clerk A reaches only a leader that has been replaced without knowing it. Catches: a Get that is

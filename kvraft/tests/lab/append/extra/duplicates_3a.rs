@@ -273,6 +273,31 @@ fn a_late_copy_is_ignored_kv3a() {
     });
 }
 
+/// A new clerk's first write arrives twice more, and so does its second. Catches: a first write that
+/// resets its clerk's entry in the table, and an entry that is freed once a retry has been answered.
+#[test]
+fn late_copies_of_a_first_write_are_ignored_kv3a() {
+    lab_test!(|| {
+        let mut stage = Stage::new("Test: several copies of a write (3A)");
+        stage.check_plain_retry(&stage.clerk("clerk C"));
+        let clerk_a = stage.clerk("clerk A");
+
+        for (write, expected) in [(Write::Append("a"), "a"), (Write::Append("b"), "ab")] {
+            let Some(copy) = stage.write(&clerk_a, write, KEY) else { break };
+            let call_text = format!("a late copy of {}", write.describe(KEY));
+            for hint in [
+                "a retry of a later write was recognised: how does a clerk's first write differ?",
+                "the same copy was recognised earlier: what have the servers forgotten?",
+            ] {
+                stage.add_step_now(&[&copy.to], format!("{call_text} arrives"));
+                clerk_a.deliver_again(&copy, copy.to);
+                stage.expect_value(KEY, expected, &call_text, Hints::if_twice(hint));
+            }
+        }
+        stage.finish();
+    });
+}
+
 /// Makes enough writes, and waits long enough, for a table that keeps a hundred writes or a minute
 /// to forget clerk A's earlier requests.
 fn let_old_requests_expire(stage: &mut Stage, clerk_a: &TappedClerk) {

@@ -10,9 +10,10 @@ use std::time::Duration;
 use labrpc::LinkFaults;
 use tester::{Finding, Group, lab_test, run_time};
 
-use super::calls::Write;
+use super::calls::{PendingWrite, Write};
 use super::retries::DUPLICATE_GET;
 use super::stage::{Stage, short_name};
+use super::wrong_values::Hints;
 use crate::harness::{MAX_RAFT_STATE, Servers};
 
 const SERVERS: usize = 3;
@@ -90,6 +91,46 @@ fn a_retry_reaches_a_server_that_installed_a_snapshot_kv3b() {
         if !found.is_empty() {
             follower.report_stale_value(&mut stage, &found);
         }
+        stage.finish();
+    });
+}
+
+/// A leader accepts a write and loses its entry. It leads again, takes snapshots, restarts, and only
+/// then gets the retry. Catches: a snapshot in which a write counts as executed because a handler
+/// has seen it.
+#[test]
+fn a_lost_write_is_retried_after_a_snapshot_kv3b() {
+    lab_test!(|| {
+        let servers = Servers { max_raft_state: Some(MAX_RAFT_STATE), ..Servers::new(SERVERS) };
+        let mut stage = Stage::with(servers.on_plain_raft(), "Test: a lost write (3B)");
+        let clerk_a = stage.clerk("clerk A");
+        let leader = stage.wait_for_leader();
+        stage.write_unrelated_key(&clerk_a);
+
+        // The write reaches only the log of a leader that is cut off.
+        stage.group.disconnect_all(leader.index);
+        let write = Write::Append("a");
+        let pending = PendingWrite::begin(&clerk_a, write, "key");
+        labrt::sleep(Duration::from_millis(100));
+        clerk_a.cut_off();
+        let name = short_name(leader);
+        let text = format!("clerk A calls {}, while {name} is cut off", write.describe("key"));
+        stage.add_step(pending.began, &[&clerk_a.node(), &leader], text);
+
+        // The next leader replaces that entry.
+        stage.write_unrelated_key(&stage.reader.clone());
+        stage.group.connect_all();
+        labrt::sleep(Duration::from_secs(1)); // until the handler has had its error
+
+        // The old leader is elected again, so that it gets no snapshot from another server.
+        mute(&stage.group, [(leader.index + 1) % SERVERS, (leader.index + 2) % SERVERS]);
+        stage.add_step_now(&[&leader], format!("{name} is back, and alone can ask for votes"));
+        restart_from_snapshots(&mut stage);
+
+        clerk_a.reconnect();
+        pending.join_retry(&mut stage);
+        let hint = "its first copy was never committed: does the table hold only what `do_op` saw?";
+        stage.expect_value("key", "a", &write.describe("key"), Hints::if_lost(hint));
         stage.finish();
     });
 }
