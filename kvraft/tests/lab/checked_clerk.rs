@@ -243,7 +243,11 @@ fn premature_maybe(call: &Call) -> Option<Finding> {
     };
     let finding = call
         .finding("ErrMaybe means that a retry was rejected", observed)
-        .step(last.ended_at.unwrap_or(last.sent_at), [&call.node], format!("it gets {reply}"))
+        .step(
+            last.ended_at.unwrap_or(last.sent_at),
+            [&call.node],
+            format!("the last request has got {reply}"),
+        )
         .step(run_time(), [&call.node], "the call returns ErrMaybe")
         .hint(hint);
     Some(finding)
@@ -268,16 +272,15 @@ fn forgotten_leader(call: &Call, previous: &Call) -> Option<Finding> {
 
     let answered = answered?;
     let answer = format!(
-        "server {} of the clerk's list has answered {} with {}",
+        "the server at position {} of a clerk's list has answered {} with {}",
         answered.server,
         previous.text,
         describe_reply(answered)
     );
-    let observed = format!("{answer}, but the next call begins at server {}", first.server);
+    let observed = format!("{answer}, but the next call begins at position {}", first.server);
     let finding = call
         .finding("a clerk starts with the server that last answered it", observed)
         .step(answered.ended_at?, [&call.node], answer)
-        .step(first.sent_at, [&call.node], format!("it asks server {}", first.server))
         .hint("does the clerk begin with the server that answered last, whatever the answer was?");
     Some(finding)
 }

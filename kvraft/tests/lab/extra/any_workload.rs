@@ -198,7 +198,7 @@ fn any_workload(title: &str, max_raft_state: Option<usize>, penalty: Penalty) {
 }
 
 /// Catches: a log entry in which some characters have a meaning, an empty value that is taken for a
-/// missing key, and a clerk that gives up.
+/// missing key, and a clerk that gives up within a few seconds.
 #[test]
 fn any_workload_4b() {
     lab_test!(|| any_workload("Test: any workload (4B)", None, Penalty::Failure));

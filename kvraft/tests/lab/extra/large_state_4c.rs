@@ -5,10 +5,13 @@ use tester::{fatal, lab_test};
 
 use crate::harness::{MAX_RAFT_STATE, Servers};
 
+/// A fifth of the usual limit is only two or three entries, which a follower may have in any case.
+const LIMIT: usize = 4 * MAX_RAFT_STATE;
+
 /// At first, a follower's log may still hold the long values, so these Puts are not measured.
 const WARM_UP_PUTS: usize = 10;
 
-/// Enough small Puts to fill the log more than once.
+/// Enough small Puts to fill much more than a fifth of the log.
 const MEASURED_PUTS: usize = 100;
 
 /// The service's state is larger than the limit, and the log must still be allowed to grow.
@@ -16,14 +19,14 @@ const MEASURED_PUTS: usize = 100;
 #[test]
 fn a_large_state_causes_no_extra_snapshots_4c() {
     lab_test!(|| {
-        let servers = Servers { max_raft_state: Some(MAX_RAFT_STATE), ..Servers::new(3) };
+        let servers = Servers { max_raft_state: Some(LIMIT), ..Servers::new(3) };
         let (harness, _) = servers.start_versioned("Test: a state larger than the limit (4C)");
         let clerk = harness.make_clerk();
         let group = harness.cluster().group(0);
 
         // Make the state twice as large as the limit.
         for number in 0..20 {
-            let value = tester::randstring(MAX_RAFT_STATE / 10);
+            let value = tester::randstring(LIMIT / 10);
             harness.put_at_least_once(&clerk, &format!("k{number}"), &value, Version::ZERO);
         }
 
@@ -38,9 +41,9 @@ fn a_large_state_causes_no_extra_snapshots_4c() {
         }
 
         // A solution may take its snapshots well before the limit, but not at a fifth of it.
-        if longest_log < MAX_RAFT_STATE / 5 {
+        if longest_log < LIMIT / 5 {
             fatal!(
-                "the limit is {MAX_RAFT_STATE} bytes, but the saved log never had more than \
+                "the limit is {LIMIT} bytes, but the saved log never had more than \
                  {longest_log} after any of {MEASURED_PUTS} Puts, while the snapshot has {} \
                  bytes\n\
                  hint: do snapshots come too early? The limit applies to `persist_bytes` alone",

@@ -143,7 +143,7 @@ impl Round {
     fn no_answer_finding(self, began_at: Duration, waiting: usize) -> Finding {
         let observed = format!(
             "{waiting} of {} clerks have had no answer for more than {} s, although nothing has \
-             failed",
+             failed, and no message is lost",
             self.clerks,
             (ROUND_TIME - CALLING_TIME).as_secs()
         );

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use tester::{fatal, lab_test};
 
-use super::{PROGRESS_TIME, catch_up, strict, wait_for_callers};
+use super::{
+    PROGRESS_TIME, catch_up, drop_requests_from, heal_links_from, strict, wait_for_callers,
+};
 use crate::counter::Request;
 use crate::harness::{Conditions, Fixture};
 use crate::snapshot_4c::MAX_RAFT_STATE;
@@ -43,12 +45,15 @@ fn depose_leader_with_callers(title: &str, max_raft_state: Option<usize>, increm
     callers.extend(fixture.spawn(CALLERS_PER_WAVE, submit_to_old_leader));
     labrt::sleep(Duration::from_millis(20)); // lets them enter `submit`
 
-    // Once the old leader rejoins, all of its callers must return.
+    // Once the old leader rejoins, all of its callers must return. It cannot send, so it learns of
+    // the new term and of the entries at nearly the same moment.
+    drop_requests_from(&fixture, old_leader);
     fixture.group().connect_one(old_leader);
     if !wait_for_callers(&callers) {
         let waited = PROGRESS_TIME.as_secs();
         fatal!("`submit` still waits at S{old_leader}, {waited} s after it was reconnected");
     }
+    heal_links_from(&fixture, old_leader);
     catch_up(&fixture);
     fixture.finish();
 }

@@ -90,7 +90,7 @@ impl StalledCallers {
             .nodes([fixture.group().server_name(server)]);
         let group = fixture.group();
         if !group.is_running(server) {
-            finding = finding.hint("can a caller enter the table after the reader has exited?");
+            finding = finding.hint("does a kill wake every caller, even one that registers later?");
         } else if group.node(server).has_received_snapshot() {
             finding = finding.hint("does a caller return if a snapshot has covered its entry?");
         } else if is_stalled {

@@ -99,9 +99,11 @@ fn a_leader_is_re_elected_while_its_tasks_stall_4a() {
             labrt::sleep(POLL_TIME);
             drop(stalling);
 
-            wait_for_leader(&fixture);
+            let successor = wait_for_leader(&fixture);
+            let successor_term = fixture.state(successor).term;
             rig_election_for(&fixture, leader);
             fixture.group().connect_one(leader);
+            wait_until(STALL / 4, || fixture.state(leader).term > successor_term);
             let load = is_busy.then(|| {
                 let latency = Duration::from_millis(50);
                 set_links_from(&fixture, leader, LinkFaults { latency, ..LinkFaults::default() });
@@ -196,8 +198,7 @@ pub fn stall_all_tasks(title: &str, max_raft_state: Option<usize>) {
     fixture.finish();
 }
 
-/// Catches: races in rsm's own tasks, such as the one that executes entries. The tests above stall
-/// only callers.
+/// Catches: races in rsm's own tasks, such as the one that executes entries.
 #[test]
 fn any_task_may_stall_4a() {
     lab_test!(|| stall_all_tasks("Test stalled tasks", None));

@@ -41,7 +41,7 @@ fn any_workload(title: &str, max_raft_state: Option<usize>) {
 }
 
 /// Catches: a request in which some characters have a meaning, an empty Put that is ignored, and a
-/// clerk that gives up.
+/// clerk that gives up within a few seconds.
 #[test]
 fn any_workload_kv3a() {
     lab_test!(|| any_workload("Test: any workload (3A)", None));
