@@ -8,6 +8,9 @@ use crate::harness::{MAX_RAFT_STATE, Servers};
 /// A fifth of the usual limit is only two or three entries, which a follower may have in any case.
 const LIMIT: usize = 4 * MAX_RAFT_STATE;
 
+/// More than a short Put adds to the log. A snapshot may come before the test has seen that entry.
+const MAX_ENTRY_BYTES: usize = 200;
+
 /// At first, a follower's log may still hold the long values, so these Puts are not measured.
 const WARM_UP_PUTS: usize = 10;
 
@@ -41,7 +44,7 @@ fn a_large_state_causes_no_extra_snapshots_4c() {
         }
 
         // A solution may take its snapshots well before the limit, but not at a fifth of it.
-        if longest_log < LIMIT / 5 {
+        if longest_log + MAX_ENTRY_BYTES < LIMIT / 5 {
             fatal!(
                 "the limit is {LIMIT} bytes, but the saved log never had more than \
                  {longest_log} after any of {MEASURED_PUTS} Puts, while the snapshot has {} \
