@@ -103,7 +103,7 @@ fn stage_figure_8(fixture: &Fixture, callers: &mut Vec<JoinHandle<()>>) -> bool 
     submit_at(1, 1);
     labrt::sleep(REPLICATION_TIME);
 
-    // They return to S0 while new callers wait at their indexes, too quickly for a poll of the term.
+    // They return to S0 while new callers wait at their indexes, before any poll of the term.
     submit_at(0, CALLERS);
     heal_links_from(fixture, 1);
     labrt::sleep(REPLICATION_TIME);

@@ -273,8 +273,8 @@ fn a_late_copy_is_ignored_kv3a() {
     });
 }
 
-/// A new clerk's first write arrives twice more, and so does its second. Catches: a first write that
-/// resets its clerk's entry in the table, and an entry that is freed once a retry has been answered.
+/// A new clerk's first write arrives twice more, and so does its second. Catches: a first write
+/// that resets its clerk's entry in the table, and an entry that is freed after one retry.
 #[test]
 fn late_copies_of_a_first_write_are_ignored_kv3a() {
     lab_test!(|| {

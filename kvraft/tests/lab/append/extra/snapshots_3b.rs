@@ -95,9 +95,9 @@ fn a_retry_reaches_a_server_that_installed_a_snapshot_kv3b() {
     });
 }
 
-/// A leader accepts a write and loses its entry. It leads again, takes snapshots, restarts, and only
-/// then gets the retry. Catches: a snapshot in which a write counts as executed because a handler
-/// has seen it.
+/// A leader accepts a write and loses its entry. It leads again, takes snapshots, restarts, and
+/// only then gets the retry. Catches: a snapshot in which a write counts as executed because a
+/// handler has seen it.
 #[test]
 fn a_lost_write_is_retried_after_a_snapshot_kv3b() {
     lab_test!(|| {
