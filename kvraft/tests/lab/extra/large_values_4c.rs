@@ -15,7 +15,11 @@ const ROUNDS: usize = 2;
 const PUTS: usize = 5;
 const VALUE_BYTES: usize = MAX_RAFT_STATE / 2;
 
-/// Catches: a snapshot after a fixed number of commands, or a size that is checked only that often.
+/// The last Put exceeds twice the limit by itself.
+const LAST_VALUE_BYTES: usize = 5 * MAX_RAFT_STATE / 2;
+
+/// Catches: a snapshot after a fixed number of commands, a size that is checked only that often,
+/// and one that is checked before each command instead of after it.
 #[test]
 fn a_few_large_puts_cause_a_snapshot_4c() {
     lab_test!(|| {
@@ -31,26 +35,51 @@ fn a_few_large_puts_cause_a_snapshot_4c() {
                 let value = tester::randstring(VALUE_BYTES);
                 version = harness.put_at_least_once(&clerk, "k", &value, version);
             }
-            let ended_at = run_time();
-
-            labrt::sleep(Duration::from_secs(1)); // snapshots may have a task of their own
-            check_logs_are_trimmed(&group, began_at..ended_at);
+            let requests = format!("{PUTS} Puts of {VALUE_BYTES} bytes each");
+            check_logs_are_trimmed(&group, &requests, began_at);
         }
+
+        let began_at = run_time();
+        harness.put_at_least_once(&clerk, "k", &tester::randstring(LAST_VALUE_BYTES), version);
+        check_last_put_is_in_snapshots(&group, began_at);
         harness.cleanup();
     });
 }
 
-/// Fails the test if a server has saved more than twice the limit. `round` is when the Puts ran.
-fn check_logs_are_trimmed(group: &Group, round: Range<Duration>) {
+/// Fails the test if a server keeps the last Put in its log. A Raft may retain the last entry of a
+/// snapshot, so only a server whose snapshot lacks the value is blamed.
+fn check_last_put_is_in_snapshots(group: &Group, began_at: Duration) {
+    let time = began_at..run_time();
+    labrt::sleep(Duration::from_secs(1));
     for server in 0..group.n() {
-        if group.persister(server).raft_state_size() > 2 * MAX_RAFT_STATE {
-            Findings::of_run().fail(long_log_finding(group, server, round));
+        let disk = group.persister(server);
+        if disk.raft_state_size() > 2 * MAX_RAFT_STATE && disk.snapshot_size() < LAST_VALUE_BYTES {
+            let requests = format!("the requests of one Put of {LAST_VALUE_BYTES} bytes");
+            let finding = long_log_finding(group, server, &requests, time);
+            Findings::of_run().fail(finding.hint("is the size checked after each command?"));
         }
     }
 }
 
-/// The finding for a server that has not trimmed its log after the Puts of this `round`.
-fn long_log_finding(group: &Group, server: usize, round: Range<Duration>) -> Finding {
+/// Fails the test if a server still has more than twice the limit one second from now. `requests`
+/// describes the calls that began at `began_at`, and of which the last has just returned.
+pub fn check_logs_are_trimmed(group: &Group, requests: &str, began_at: Duration) {
+    let time = began_at..run_time();
+    labrt::sleep(Duration::from_secs(1)); // snapshots may have a task of their own
+    for server in 0..group.n() {
+        if group.persister(server).raft_state_size() > 2 * MAX_RAFT_STATE {
+            Findings::of_run().fail(long_log_finding(group, server, requests, time));
+        }
+    }
+}
+
+/// The finding for a server that has not trimmed its log after the `requests` of this `time`.
+fn long_log_finding(
+    group: &Group,
+    server: usize,
+    requests: &str,
+    time: Range<Duration>,
+) -> Finding {
     let nodes = [group.server_name(server)];
     let size = group.persister(server).raft_state_size();
     let observed =
@@ -65,7 +94,7 @@ fn long_log_finding(group: &Group, server: usize, round: Range<Duration>) -> Fin
     Finding::new("the saved Raft state is at most twice the limit", observed)
         .not_safety()
         .nodes(nodes)
-        .step(round.start, nodes, format!("{PUTS} Puts of {VALUE_BYTES} bytes each begin"))
-        .step(round.end, nodes, "the last Put has returned")
+        .step(time.start, nodes, format!("{requests} begin"))
+        .step(time.end, nodes, "the last of them has returned")
         .step(run_time(), nodes, last_step)
 }

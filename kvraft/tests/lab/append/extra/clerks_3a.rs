@@ -15,17 +15,18 @@ use super::calls::{Call, Write};
 use super::retries::NO_DETECTION;
 use super::stage::{ANSWER_TIME, Stage, short_name};
 use super::tap::{SentRequest, TappedClerk};
-use super::timing::{ReturnedCall, check_retries};
+use super::timing::ReturnedCall;
 use super::wrong_values::{Hints, stale_get_finding};
 use crate::harness::Servers;
+use crate::harness::call_record::Penalty;
 
 /// The one-way latency of a link that is so slow that its server seems silent to a clerk.
 const SILENT_LATENCY: Duration = Duration::from_secs(5);
 
 // ---- Writes that are not duplicates ----
 
-/// A clerk appends the same letter twice. Catches: duplicates that are recognised by their content,
-/// and a clerk's first write being lost.
+/// A clerk appends the same letter twice, and then empties the value. Catches: duplicates that are
+/// recognised by their content, a clerk's first write being lost, and an empty Put that is ignored.
 #[test]
 fn equal_writes_all_count_kv3a() {
     lab_test!(|| {
@@ -40,6 +41,13 @@ fn equal_writes_all_count_kv3a() {
         let hint = "what distinguishes the clerk's second call from a retry of its first?";
         let call_text = format!("a second {}", write.describe("key"));
         stage.expect_value("key", "aa", &call_text, Hints::if_lost(hint));
+
+        stage.write(&clerk_a, Write::Put(""), "key");
+        let found = stage.read("key");
+        if !found.is_empty() {
+            let observed = format!("after Put(key, \"\"), Get(key) returns the stale {found:?}");
+            stage.fail(Finding::new("an acknowledged write is not lost, even if empty", observed));
+        }
         stage.finish();
     });
 }
@@ -182,12 +190,14 @@ fn silent_links() -> LinkFaults {
 }
 
 /// No server replies for a while, and the deadline is centuries away. Catches: a timeout that is
-/// too long, even if only that of Gets, or that is a share of the time left.
+/// too long, even if only that of Gets, or that is a share of the time left, and a clerk that gives
+/// a silent server several tries.
 #[test]
 fn a_clerk_waits_two_seconds_at_most_kv3a() {
     lab_test!(TestOptions::default().without_pauses(), || {
         tester::require_simulator("measure how long a clerk waits");
         let mut stage = Stage::new("Test: the timeout of a clerk (3A)");
+        Penalty::Failure.enforce();
         let clerk_a = stage.clerk("clerk A");
         stage.write_quietly(&clerk_a, Write::Put("a"), "key");
 
@@ -201,11 +211,8 @@ fn a_clerk_waits_two_seconds_at_most_kv3a() {
             stage.add_step(began, &[&clerk_a.node()], text);
             let task = call.spawn(&clerk_a, "key", labrpc::NEVER);
 
-            // Watch the clerk for longer than it may wait for one server.
-            labrt::sleep(Duration::from_secs(3));
-            let hint = "how long does the clerk wait for one server?";
-            check_retries(&mut stage, &clerk_a, began..run_time(), hint);
-
+            // The clerk has time for each server, and its waits are checked when it returns.
+            labrt::sleep(Duration::from_secs(7));
             clerk_a.reconnect();
             let (result, ended) = AppendHarness::join(task);
             stage.expect_answer(&clerk_a, &call_text, began..ended, result);
@@ -247,6 +254,7 @@ fn a_call_outlasts_a_long_outage_kv3a() {
     lab_test!(TestOptions::default().without_pauses(), || {
         tester::require_simulator("let a long outage pass in an instant");
         let mut stage = Stage::new("Test: a long outage (3A)");
+        Penalty::Failure.enforce();
         let clerk_a = stage.clerk("clerk A");
         stage.write(&clerk_a, Write::Put("a"), "key");
 
@@ -265,9 +273,6 @@ fn a_call_outlasts_a_long_outage_kv3a() {
             let returned =
                 ReturnedCall { caller: &caller, call, limit, time: began..ended, result };
             returned.check_outlasted(&mut stage, OUTAGE);
-
-            let hint = "do the clerk's pauses grow with each attempt?";
-            check_retries(&mut stage, &caller, began..ended, hint);
             stage.expect_answer(&caller, &call.describe("key"), began..ended, result);
         }
         stage.expect_value("key", "ab", &write.describe("key"), Hints::default());
@@ -322,6 +327,26 @@ fn let_clerk_find_leader(stage: &mut Stage, clerk_a: &TappedClerk, key: &str) ->
     let leader = stage.wait_for_leader();
     stage.write_and_expect(clerk_a, Write::Append("a"), key, "a", Hints::default());
     leader
+}
+
+/// The first request after a restart of all servers is a Get, so the leader has executed nothing
+/// yet. Catches: a handler that reads the value before its entry is executed.
+#[test]
+fn a_get_follows_a_restart_kv3a() {
+    lab_test!(|| {
+        let mut stage = Stage::new("Test: a Get after a restart (3A)");
+        let clerk_a = stage.clerk("clerk A");
+        let write = Write::Put("a");
+        stage.write_and_expect(&clerk_a, write, "key", "a", Hints::default());
+
+        stage.group.shutdown();
+        stage.group.start_servers();
+        stage.add_step_now(&[&stage.group.server_name(0)], "all servers restart");
+        let hint = "does each Get go through the log, and read the state only when its entry is \
+                    applied?";
+        stage.expect_value("key", "a", &write.describe("key"), Hints::if_lost(hint));
+        stage.finish();
+    });
 }
 
 /// Clerk A reaches only a leader that has been replaced without knowing it. Catches: a Get that is
