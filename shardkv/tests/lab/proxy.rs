@@ -86,11 +86,16 @@ struct Gate {
     counted_servers: Vec<ServerName>,
     /// The counted calls so far. The last one may be held.
     counted_calls: Vec<Call>,
-    /// The gate closes at the next counted call once this many have passed.
-    close_after: Option<usize>,
+    closing: Option<PlannedClosing>,
     is_closed: bool,
     /// The calls that wait at the closed gate, the oldest first.
     held: VecDeque<PendingCall>,
+}
+
+/// The gate closes at a counted call that `is_selected`, once some such calls have passed.
+struct PlannedClosing {
+    calls_left: usize,
+    is_selected: Box<dyn Fn(&Call) -> bool + Send>,
 }
 
 impl Gate {
@@ -99,7 +104,12 @@ impl Gate {
         if self.is_closed || !self.counted_servers.contains(&call.server) {
             return false;
         }
-        self.is_closed = self.close_after == Some(self.counted_calls.len());
+        if let Some(closing) = &mut self.closing
+            && (closing.is_selected)(call)
+        {
+            self.is_closed = closing.calls_left == 0;
+            closing.calls_left = closing.calls_left.saturating_sub(1);
+        }
         self.counted_calls.push(call.clone());
         self.is_closed
     }
@@ -190,7 +200,18 @@ impl Proxy {
 
     /// Lets `calls` calls to these servers pass. The next one closes the gate for all calls.
     pub fn close_after(&self, calls: usize, servers: Vec<ServerName>) {
-        self.restart_count(servers, Some(calls));
+        self.close_after_selected(calls, servers, |_| true);
+    }
+
+    /// Like [`Proxy::close_after`], but only the selected calls bring the closing nearer.
+    pub fn close_after_selected(
+        &self,
+        calls: usize,
+        servers: Vec<ServerName>,
+        is_selected: impl Fn(&Call) -> bool + Send + 'static,
+    ) {
+        let closing = PlannedClosing { calls_left: calls, is_selected: Box::new(is_selected) };
+        self.restart_count(servers, Some(closing));
     }
 
     /// Closes the gate at the very next call to one of these servers.
@@ -203,11 +224,11 @@ impl Proxy {
         self.restart_count(Vec::new(), None);
     }
 
-    fn restart_count(&self, servers: Vec<ServerName>, close_after: Option<usize>) {
+    fn restart_count(&self, servers: Vec<ServerName>, closing: Option<PlannedClosing>) {
         let gate = &mut self.state.lock().gate;
         gate.counted_servers = servers;
         gate.counted_calls.clear();
-        gate.close_after = close_after;
+        gate.closing = closing;
     }
 
     /// The calls that were counted, including the one that closed the gate.
@@ -219,6 +240,11 @@ impl Proxy {
 
     pub fn is_closed(&self) -> bool {
         self.state.lock().gate.is_closed
+    }
+
+    /// Whether a call waits at the gate.
+    pub fn holds_call(&self) -> bool {
+        !self.state.lock().gate.held.is_empty()
     }
 
     /// Holds all calls from now on.
@@ -237,6 +263,13 @@ impl Proxy {
     /// Drops the held calls, and lets all further calls pass.
     pub fn open_and_lose_requests(&self) {
         drop(self.open_gate());
+    }
+
+    /// Drops the held calls. The gate stays closed, so it holds the caller's next attempt.
+    pub fn lose_requests(&self) {
+        let held = self.release_held_calls(&mut self.state.lock().gate);
+        self.show_condition(Some("its request is lost, and its next calls are held back"));
+        drop(held);
     }
 
     /// Sends the held calls, and drops their replies. The gate stays closed, so it holds the
@@ -266,7 +299,7 @@ impl Proxy {
     /// Empties the gate, cancels a planned closing, and shows the gate's state in the report.
     fn release_held_calls(&self, gate: &mut Gate) -> VecDeque<PendingCall> {
         self.show_condition(gate.is_closed.then_some(STOPPED));
-        gate.close_after = None;
+        gate.closing = None;
         std::mem::take(&mut gate.held)
     }
 

@@ -4,19 +4,18 @@
 //! change with a failure at each of them. The fixture compares every answer of a clerk with the
 //! earlier ones, so reading the data is enough to check it. The tests use these terms:
 //!
-//! - A *stop* is the index of the RPC that the controller's proxy holds back. If the test never
-//!   opens the proxy again, the controller has in effect crashed there.
+//! - A *stop* is the RPC that the controller's proxy holds back. If the test never opens the proxy
+//!   again, the controller has in effect crashed there.
 //! - A successor *takes over* by calling `init_controller`.
 //! - *Stragglers* are clerks that still call the former owner after the move, and must not be
 //!   served by it.
 
-use std::time::Duration;
-
-use shardkv::ShardConfig;
+use tester::kv::TestClerk;
 use tester::lab_test;
 
 use super::move_fixture::{
-    EMPTY_SHARD, Edit, MoveFixture, Owner, REQUEST_TIME, any_call, long_test, main_key,
+    BegunChange, EMPTY_SHARD, Edit, Loss, MOVING_SHARD, MoveFixture, Outage, Owner, REQUEST_TIME,
+    Stop, any_call, long_downtime, long_test, main_key,
 };
 use crate::harness::FIRST_GID;
 use crate::proxy::Call;
@@ -35,9 +34,15 @@ fn a_controller_crashes_at_each_step_5b() {
         let empty_shard_stops =
             fixture.find_stops(&fixture.config_after_move_of(EMPTY_SHARD), Call::is_to_group);
 
+        // The writer is usually one move behind, so it knows the group to which the shard returns.
+        let mut writer = fixture.make_informed_clerk();
+        let takeover_stops = fixture.find_takeover_stops(&fixture.config_after_swap());
+
         let mut controller = fixture.take_over();
-        for &stop in &swap_stops {
-            controller = crash_in_swap(&fixture, &controller, stop, &swap_stops);
+        for stop in swap_stops {
+            let next_writer = fixture.make_informed_clerk();
+            controller = crash_in_swap(&fixture, &controller, stop, &takeover_stops, &writer);
+            writer = next_writer;
         }
         for stop in idle_stops {
             controller = crash_in_idle_change(&fixture, &controller, stop);
@@ -49,43 +54,48 @@ fn a_controller_crashes_at_each_step_5b() {
     });
 }
 
-/// Two groups swap two shards, and the controller crashes. The next one may crash too, at any of
-/// `all_stops`. Returns the last successor, which must have completed the change.
+/// Two groups swap two shards, the controller crashes, and `writer` tries to write. The next
+/// controller may crash too. Returns the last successor, which must have completed the change.
 fn crash_in_swap(
     fixture: &MoveFixture,
     controller: &Controller,
-    stop: usize,
-    all_stops: &[usize],
+    stop: Stop,
+    takeover_stops: &[Stop],
+    writer: &TestClerk,
 ) -> Controller {
     let config = fixture.config_after_swap();
+    let reader = fixture.make_informed_clerk();
     let stragglers = fixture.prepare_stragglers();
     let crashed = fixture.stop_change_at(stop, controller, &config);
     let first_crash = format!("a controller crashed {}", crashed.describe_stop());
     fixture.describe(&first_crash);
+    let operations = fixture.use_moving_shard(writer, &reader);
 
     let successor_crashes_too = labrt::random_bool(0.5);
     if successor_crashes_too {
-        let second = fixture.make_controller();
-        let second_stop = all_stops[labrt::random_range(0..all_stops.len())];
-        second.proxy.close_after(second_stop, fixture.leaders_and_store());
-        let takeover = fixture.start_takeover(&second).run_to_stop();
+        let second_stop = takeover_stops[labrt::random_range(0..takeover_stops.len())];
+        let takeover = fixture.stop_takeover_at(second_stop);
         fixture.describe(format!("{first_crash}, and the next one {}", takeover.describe_stop()));
     }
 
-    let successor = fixture.take_over();
-    check_change_is_finished(fixture, &config, &crashed.proxy.counted_calls());
+    // All shards must be served without any further call of the successor.
+    let successor = fixture.take_over_from(&BegunChange::new(&crashed, &config));
+    successor.proxy.close();
+    operations.finish(fixture);
     fixture.check_data_and_stragglers(stragglers);
+    successor.proxy.open();
     successor
 }
 
 /// The controller crashes in a change that moves no shard. That change must not stay recorded and
 /// block the next one. Returns the successor.
-fn crash_in_idle_change(fixture: &MoveFixture, controller: &Controller, stop: usize) -> Controller {
+fn crash_in_idle_change(fixture: &MoveFixture, controller: &Controller, stop: Stop) -> Controller {
     let config = fixture.next_config(&Edit::default());
-    let place = fixture.stop_change_at(stop, controller, &config).describe_stop();
+    let crashed = fixture.stop_change_at(stop, controller, &config);
+    let place = crashed.describe_stop();
     fixture.describe(format!("in a change that moves no shard, a controller crashed {place}"));
 
-    let successor = fixture.take_over();
+    let successor = fixture.take_over_from(&BegunChange::new(&crashed, &config));
     fixture.change_to(&successor, &fixture.config_after_swap());
     fixture.check_data();
     successor
@@ -96,7 +106,7 @@ fn crash_in_idle_change(fixture: &MoveFixture, controller: &Controller, stop: us
 fn crash_in_move_of_empty_shard(
     fixture: &MoveFixture,
     controller: &Controller,
-    stop: usize,
+    stop: Stop,
 ) -> Controller {
     let config = fixture.config_after_move_of(EMPTY_SHARD);
     let place = fixture.stop_change_at(stop, controller, &config).describe_stop();
@@ -108,90 +118,121 @@ fn crash_in_move_of_empty_shard(
     successor
 }
 
-// ---- a group goes down ----
+// ---- its successor meets a fault ----
 
-/// The group that the controller calls goes down. The change must wait, and then complete. So must
-/// `init_controller`, if the old or the new owner is down when it takes over.
+/// A controller has recorded a swap of two shards, and has crashed. At each call of its successor's
+/// `init_controller`, the request is lost, the reply is lost, or the successor crashes too.
 #[test]
-fn a_group_fails_at_each_step_5b() {
+fn a_takeover_meets_a_fault_at_each_step_5b() {
     lab_test!(long_test(), || {
-        let fixture = MoveFixture::new("Test (5B): a group fails at each step ...");
-        let stops = fixture.find_stops_at_groups();
-
-        for &stop in &stops {
-            shut_down_called_group(&fixture, stop, Outage::LongBeforeCall);
-            shut_down_called_group(&fixture, stop, Outage::ShortAfterCall);
+        let fixture = MoveFixture::new("Test (5B): a takeover meets a fault at each step ...");
+        for stop in fixture.find_takeover_stops(&fixture.config_after_swap()) {
+            disturb_takeover(&fixture, stop, TakeoverFault::Loses(Loss::Request));
+            disturb_takeover(&fixture, stop, TakeoverFault::Loses(Loss::Reply));
+            disturb_takeover(&fixture, stop, TakeoverFault::Crashes);
         }
-
-        let first_stop = stops.first().copied().unwrap_or_default();
-        take_over_during_outage(&fixture, first_stop, Owner::Old);
-        take_over_during_outage(&fixture, first_stop, Owner::New);
+        fixture.check_data();
         fixture.finish();
     });
 }
 
-/// When a group goes down, relative to a call of the controller.
-#[derive(Clone, Copy, PartialEq)]
-enum Outage {
+/// What happens to a successor at one of its calls.
+#[derive(Clone, Copy)]
+enum TakeoverFault {
+    Loses(Loss),
+    Crashes,
+}
+
+fn disturb_takeover(fixture: &MoveFixture, stop: Stop, fault: TakeoverFault) {
+    let config = fixture.config_after_swap();
+    let reader = fixture.make_informed_clerk();
+    let crashed = fixture.stop_change_at(Stop::FIRST_AT_GROUPS, &fixture.take_over(), &config);
+    let change = BegunChange::new(&crashed, &config);
+
+    let takeover = fixture.stop_takeover_at(stop);
+    let place = takeover.describe_stop();
+    match fault {
+        TakeoverFault::Loses(loss) => {
+            fixture.describe(format!("after a crash, init_controller was stopped {place}; {loss}"));
+            takeover.lose(loss);
+            takeover.proxy.open();
+            fixture.wait_for(takeover);
+            fixture.check_is_finished(&change);
+        }
+        TakeoverFault::Crashes => {
+            fixture.describe(format!("after a crash, init_controller crashed too, {place}"));
+            fixture.take_over_from(&change);
+        }
+    }
+
+    // The reader asks the former owner.
+    fixture.check_moved_shards();
+    fixture.read(&reader, &main_key(MOVING_SHARD));
+}
+
+// ---- a group goes down ----
+
+/// The group that the controller calls goes down, or loses its majority. The change must wait, and
+/// then complete. So must `init_controller`, if the old or the new owner is down when it takes over.
+#[test]
+fn a_group_fails_at_each_step_5b() {
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5B): a group fails at each step ...");
+        for stop in fixture.find_stops_at_groups() {
+            fail_called_group(&fixture, stop, Outage::Down, Timing::LongBeforeCall);
+            fail_called_group(&fixture, stop, Outage::MajorityDown, Timing::LongBeforeCall);
+            fail_called_group(&fixture, stop, Outage::Down, Timing::ShortAfterCall);
+        }
+
+        take_over_during_outage(&fixture, Owner::Old);
+        take_over_during_outage(&fixture, Owner::New);
+        fixture.finish();
+    });
+}
+
+/// When the outage of a group begins, relative to a call of the controller.
+#[derive(Clone, Copy)]
+enum Timing {
     /// Before the call arrives, and for long enough to exhaust a bounded number of retries.
     LongBeforeCall,
     /// After it has executed the call, whose reply is lost. It gets the retry after its restart.
     ShortAfterCall,
 }
 
-impl Outage {
-    fn downtime(self) -> Duration {
-        match self {
-            Outage::LongBeforeCall => long_downtime(),
-            Outage::ShortAfterCall => REQUEST_TIME,
-        }
-    }
-
-    /// What the test does to group `gid`, for the report of a failure.
-    fn describe(self, gid: u64) -> String {
-        let shutdown = format!("shuts G{gid} down for {:?}", self.downtime());
-        match self {
-            Outage::LongBeforeCall => format!("the test {shutdown}"),
-            Outage::ShortAfterCall => {
-                format!("the test lets that call pass, drops any reply, and {shutdown}")
-            }
-        }
-    }
-}
-
-/// The length of a long outage. It is shortened on threads, where it takes real time.
-fn long_downtime() -> Duration {
-    Duration::from_secs(if labrt::is_simulated() { 12 } else { 1 })
-}
-
 /// Makes a move in which the group that the controller calls at `stop` has an outage.
-fn shut_down_called_group(fixture: &MoveFixture, stop: usize, outage: Outage) {
+fn fail_called_group(fixture: &MoveFixture, stop: Stop, outage: Outage, timing: Timing) {
     let stragglers = fixture.prepare_stragglers();
     let change = fixture.stop_move_at(stop);
 
     // This move may make other calls than the one in which the stops were found. Then use group 1.
     let held_call = change.proxy.counted_calls().pop().filter(Call::is_to_group);
     let gid = held_call.map_or(FIRST_GID, |call| call.server.group);
-    let place = change.describe_stop();
-    fixture.describe(format!("the controller was stopped {place}; {}", outage.describe(gid)));
 
-    if outage == Outage::ShortAfterCall {
-        change.execute_and_lose_reply();
-    }
-    fixture.group(gid).shutdown();
+    let mut stopped = format!("the controller was stopped {}", change.describe_stop());
+    let downtime = match timing {
+        Timing::LongBeforeCall => long_downtime(),
+        Timing::ShortAfterCall => {
+            change.lose(Loss::Reply);
+            stopped += &format!(" ({})", Loss::Reply);
+            REQUEST_TIME
+        }
+    };
+    fixture.describe(format!("{stopped}; for {downtime:?}, G{gid} {outage}"));
+
+    fixture.begin_outage(gid, outage);
     change.proxy.open();
-    labrt::sleep(outage.downtime());
-    fixture.group(gid).start_servers();
+    labrt::sleep(downtime);
+    fixture.end_outage(gid);
 
     fixture.expect_done(change);
     fixture.check_data_and_stragglers(stragglers);
 }
 
-/// A controller crashes at `stop`, and one group of the move is down when its successor starts.
-fn take_over_during_outage(fixture: &MoveFixture, stop: usize, down: Owner) {
+/// A controller records a move and crashes. One of its groups is down when the successor starts.
+fn take_over_during_outage(fixture: &MoveFixture, down: Owner) {
     let gid = fixture.gid_in_next_move(down);
     let config = fixture.config_after_move();
-    let crashed = fixture.stop_change_at(stop, &fixture.take_over(), &config);
+    let crashed = fixture.stop_change_at(Stop::FIRST_AT_GROUPS, &fixture.take_over(), &config);
     fixture.describe(format!(
         "a controller crashed {}, and the test shuts G{gid} down for {:?} as another takes over",
         crashed.describe_stop(),
@@ -205,37 +246,6 @@ fn take_over_during_outage(fixture: &MoveFixture, stop: usize, down: Owner) {
     fixture.group(gid).start_servers();
 
     fixture.wait_for(takeover);
-    check_change_is_finished(fixture, &config, &crashed.proxy.counted_calls());
+    fixture.check_is_finished(&BegunChange::new(&crashed, &config));
     fixture.check_data();
-}
-
-/// A controller has crashed after these calls of its change to `requested`, and its successor's
-/// `init_controller` has returned. The change must be complete if the first controller got as far
-/// as calling a group, since that group may know of the change.
-fn check_change_is_finished(fixture: &MoveFixture, requested: &ShardConfig, calls: &[Call]) {
-    let current = fixture.config();
-    let has_called_group = calls.iter().any(Call::is_to_group);
-    if current == *requested || !has_called_group {
-        return;
-    }
-
-    // If the change was never recorded, the successor could not know of it.
-    let was_recorded = calls.iter().any(|call| call.is_to_store() && call.request.method == "Put");
-    if !was_recorded {
-        let observed = format!(
-            "a controller began a call to a group without a Put to the store, and crashed; after \
-             init_controller, query does not return its configuration {}",
-            requested.num()
-        );
-        fixture.witness.fail("a change is recorded before it begins", observed);
-    }
-
-    // The successor could have finished the change. No data is lost, so this is no safety rule.
-    let observed = format!(
-        "init_controller has returned, and query returns configuration {}, not the requested \
-         configuration {}",
-        current.num(),
-        requested.num()
-    );
-    fixture.witness.fail_not_safety("a new controller finishes the change", observed);
 }

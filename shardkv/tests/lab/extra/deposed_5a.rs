@@ -6,16 +6,17 @@
 //! To choose which request goes there, a test lets the caller's proxy hold back the request with a
 //! certain index, the *stop*, and then redirects it. The fixture checks all answers of clerks.
 
-use tester::kv::{Absence, DeposedLeader, TestClerk};
+use tester::kv::{Absence, DeposedLeader};
 use tester::{ServerName, lab_test, run_time};
 
-use super::marker::{InjectedFault, Marker};
+use super::marker::{InjectedFault, Markers};
 use super::move_fixture::{
     BOTH_OWNERS, DELIVERY_TIME, MOVING_SHARD, MoveFixture, NORMAL_CLOCK_RATE, connect_only_to,
     long_test, main_key, staying_shard,
 };
 use crate::harness::{FIRST_GID, Fixture};
 use crate::proxy::{Call, Proxy};
+use crate::witness::DELETION_HINT;
 
 /// The old leader's clock is slow or stops, so it keeps its role even on a Raft with check-quorum.
 /// Catches: a group whose leader answers a Get, or rejects a Put, from its own state.
@@ -50,11 +51,10 @@ fn a_leader_is_deposed_at_each_step_5a() {
     lab_test!(long_test(), || {
         tester::require_simulator("pause a server");
         let fixture = MoveFixture::new("Test (5A): a leader is deposed at each step ...");
-        let clerk = fixture.make_clerk();
 
         let requests_per_move = fixture.find_stops_at_groups().len();
         for stop in 0..requests_per_move {
-            move_through_deposed_leader(&fixture, &clerk, stop);
+            move_through_deposed_leader(&fixture, stop);
         }
         for stop in 0..REQUESTS_PER_WRITE {
             write_through_deposed_leader(&fixture, stop);
@@ -85,10 +85,10 @@ fn a_clerk_leaves_a_deposed_leader() {
 }
 
 /// Moves a shard, and sends the controller's request number `stop` to a deposed leader.
-fn move_through_deposed_leader(fixture: &MoveFixture, clerk: &TestClerk, stop: usize) {
-    // The marker is a random value in the shard, which shows whether the old copy is deleted.
-    let marker = Marker::write(fixture, clerk);
+fn move_through_deposed_leader(fixture: &MoveFixture, stop: usize) {
+    // A marker is a random value in the shard, which shows whether the old copy is deleted.
     let config = fixture.config_after_move();
+    let markers = Markers::write(fixture, &config);
 
     let controller = &fixture.mover;
     let deposed = depose_leaders(fixture, &controller.proxy);
@@ -97,9 +97,8 @@ fn move_through_deposed_leader(fixture: &MoveFixture, clerk: &TestClerk, stop: u
     let fault = send_held_call_to_deposed(fixture, &change.proxy, &deposed);
 
     fixture.expect_done(change);
-    let done_at = run_time();
     fixture.check_data();
-    marker.check_deleted(fixture, &fault, done_at);
+    markers.check_deleted(fixture, &fault);
 }
 
 /// Writes a key, and sends the clerk's request number `stop` to a deposed leader.
@@ -195,7 +194,7 @@ fn send_held_call_to_deposed(
         fixture.group(leader.group).connect_one(leader.index);
     }
     let injected_at = if held_call.is_some() { delivered_at } else { run_time() };
-    InjectedFault { description, injected_at }
+    InjectedFault { description, injected_at, hint: DELETION_HINT }
 }
 
 /// Redirects the held call to one of `servers`. The caller's retries go wherever it sends them.

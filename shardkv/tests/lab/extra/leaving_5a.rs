@@ -8,8 +8,7 @@ use std::time::Duration;
 use shardkv::{ConfigNum, Gid, ShardId};
 use tester::{Finding, Findings, ServerName, lab_test, run_time};
 
-use super::marker::{DELETION_RULE, InjectedFault, MARKER_BYTES, Marker, all_contain};
-use super::move_fixture::{MoveFixture, long_test};
+use super::marker::{DELETION_RULE, MARKER_BYTES, all_contain};
 use crate::dataset::{Dataset, KEYS};
 use crate::harness::{FIRST_GID, Fixture};
 use crate::witness::DELETION_HINT;
@@ -30,34 +29,6 @@ fn a_group_that_leaves_deletes_its_shards_5a() {
 
         let _ = fixture.controller.leave(FIRST_GID);
         check_moved_data_is_deleted(&fixture, &markers, gid, "G1's leave");
-        fixture.finish();
-    });
-}
-
-/// Each request that the controller sends to a group during a move is lost in turn. Catches: a
-/// controller that treats the delete as optional, and does not repeat it.
-#[test]
-fn a_lost_request_leaves_no_copy_behind_5a() {
-    lab_test!(long_test(), || {
-        let fixture = MoveFixture::new("Test (5A): a request of a move is lost ...");
-        let clerk = fixture.make_clerk();
-
-        for stop in fixture.find_stops_at_groups() {
-            let marker = Marker::write(&fixture, &clerk);
-
-            // The controller's proxy holds back the request with the index `stop`, and drops it.
-            let change = fixture.stop_move_at(stop);
-            let description = format!(
-                "the test stopped {} {}, and drops the held call",
-                change.proxy.node(),
-                change.describe_stop()
-            );
-            let fault = InjectedFault { description, injected_at: run_time() };
-            change.proxy.open_and_lose_requests();
-
-            fixture.expect_done(change);
-            marker.check_deleted(&fixture, &fault, run_time());
-        }
         fixture.finish();
     });
 }

@@ -6,11 +6,12 @@
 
 use std::time::Duration;
 
+use shardkv::{ShardConfig, ShardId};
 use tester::kv::{TestClerk, rand_value};
 use tester::{Finding, Findings, run_time};
 
-use super::move_fixture::{MOVING_SHARD, MoveFixture, nth_key};
-use crate::witness::DELETION_HINT;
+use super::move_fixture::MoveFixture;
+use crate::dataset::keys_in_shard;
 
 pub const DELETION_RULE: &str = "a former owner deletes the shard";
 
@@ -33,10 +34,37 @@ pub fn all_contain(snapshots: &[Vec<u8>], value: &str) -> bool {
 pub struct InjectedFault {
     pub description: String,
     pub injected_at: Duration,
+    /// The guess at the cause, if a copy stays after this fault.
+    pub hint: &'static str,
 }
 
-/// A random value in the moving shard.
-pub struct Marker {
+/// A marker in each shard that a change moves.
+pub struct Markers(Vec<Marker>);
+
+impl Markers {
+    /// Writes new markers for the change to `new`.
+    pub fn write(fixture: &MoveFixture, new: &ShardConfig) -> Markers {
+        let old = fixture.config();
+        let clerk = fixture.make_clerk();
+        let mut markers = Vec::new();
+        for shard in ShardId::all().filter(|&shard| old.gid_of(shard) != new.gid_of(shard)) {
+            markers.push(Marker::write(fixture, &clerk, shard, old.gid_of(shard).get()));
+        }
+        Markers(markers)
+    }
+
+    /// Checks that the markers disappear from their former owners within [`DELETE_LIMIT`], now that
+    /// the fixture's controller has made the change in spite of `fault`.
+    pub fn check_deleted(&self, fixture: &MoveFixture, fault: &InjectedFault) {
+        for marker in &self.0 {
+            marker.check_deleted(fixture, fault);
+        }
+    }
+}
+
+/// A random value in a shard.
+struct Marker {
+    shard: ShardId,
     /// The group that owned the shard when the value was written.
     owner: u64,
     key: String,
@@ -44,20 +72,18 @@ pub struct Marker {
 }
 
 impl Marker {
-    /// Writes a new marker. It avoids the shard's first key, which every check overwrites.
-    pub fn write(fixture: &MoveFixture, clerk: &TestClerk) -> Marker {
-        let owner = fixture.owner_of(MOVING_SHARD);
-        let key = nth_key(MOVING_SHARD, 1);
+    /// Writes to a key that no other check uses.
+    fn write(fixture: &MoveFixture, clerk: &TestClerk, shard: ShardId, owner: u64) -> Marker {
+        let key = keys_in_shard("marker", shard.get()).next().expect("the keys have no end");
         let value = rand_value(MARKER_BYTES);
 
-        let (_, version) = fixture.kv.get(clerk, &key).expect("the fixture has written the key");
+        let version = fixture.read(clerk, &key);
         fixture.kv.put_at_least_once(clerk, &key, &value, version);
-        Marker { owner, key, value }
+        Marker { shard, owner, key, value }
     }
 
-    /// Checks that the marker disappears from its group within [`DELETE_LIMIT`] of `done_at`, when
-    /// the test saw that the fixture's controller had moved the shard in spite of `fault`.
-    pub fn check_deleted(&self, fixture: &MoveFixture, fault: &InjectedFault, done_at: Duration) {
+    fn check_deleted(&self, fixture: &MoveFixture, fault: &InjectedFault) {
+        let done_at = fixture.witness.controller_returned_at();
         let is_kept = || all_contain(&fixture.machine_states(self.owner), &self.value);
         while is_kept() && run_time() < done_at + DELETE_LIMIT {
             labrt::sleep(POLL_INTERVAL);
@@ -69,20 +95,21 @@ impl Marker {
 
     /// The report for a marker that has stayed, with the RPCs about its shard.
     fn explain_kept_copy(&self, fixture: &MoveFixture, fault: &InjectedFault) -> Finding {
-        let Marker { owner, key, .. } = self;
+        let Marker { shard, owner, key, .. } = self;
         let observed = format!(
-            "shard {MOVING_SHARD} has left G{owner}, but {} s later the state of G{owner} still \
-             has the value of {key}",
+            "shard {shard} has left G{owner}, but {} s later the state of G{owner} still has the \
+             value of {key}",
             DELETE_LIMIT.as_secs()
         );
 
         let controller = [fixture.mover.proxy.node()];
         let returned_at = fixture.witness.controller_returned_at();
-        Finding::new(DELETION_RULE, observed)
+        let finding = fixture.witness.finding_in_situation(DELETION_RULE, observed);
+        finding
             .not_safety()
-            .hint(DELETION_HINT)
+            .hint(fault.hint)
             .nodes([fixture.wait_for_leader(*owner)])
-            .calls_with("shard", MOVING_SHARD)
+            .calls_with("shard", shard)
             .step(fault.injected_at, &controller, &fault.description)
             .step(returned_at, &controller, "`change_config_to` has returned Done")
     }

@@ -3,8 +3,8 @@
 //! One shard moves back and forth between groups 1 and 2. The tests have no assertions of their
 //! own, because the fixture compares every answer with the earlier ones. They use these terms:
 //!
-//! - A *stop* is the index of one of the controller's RPCs. The controller's proxy holds that RPC
-//!   back until the test opens it. A Put can be *held* in the same way.
+//! - A *stop* is one of the controller's RPCs. The controller's proxy holds that RPC back until
+//!   the test opens it. A Put can be *held* in the same way.
 //! - An *informed* clerk has cached the present owner, so it asks that group first after a move.
 //! - *Stragglers* are an informed clerk and a held Put, which reach the former owner after a move.
 
@@ -13,11 +13,10 @@ mod cut_off;
 use std::time::Duration;
 
 use labrpc::LinkFaults;
-use shardkv::Change;
 use tester::{Group, lab_test};
 
 use super::move_fixture::{
-    BOTH_OWNERS, MOVING_SHARD, MoveFixture, Owner, Running, Stragglers, any_call, long_test,
+    BOTH_OWNERS, Loss, MOVING_SHARD, MoveFixture, Owner, Stop, Stragglers, any_call, long_test,
 };
 use super::old_requests::OldRequests;
 use crate::harness::SERVERS;
@@ -60,7 +59,7 @@ enum Arrival {
 }
 
 /// Makes one swap, in which the controller's call at `stop` races with two Puts.
-fn write_around_call(fixture: &MoveFixture, stop: usize, arrival: Arrival) {
+fn write_around_call(fixture: &MoveFixture, stop: Stop, arrival: Arrival) {
     /// The latency of a message within a slow group. A commit takes twice as long.
     const SLOW_LINK: Duration = Duration::from_millis(40);
 
@@ -168,7 +167,7 @@ fn a_put_loses_its_reply_before_a_move_5a() {
         let fixture = MoveFixture::new("Test (5A): a Put loses its reply before a move ...");
         for _ in 0..THERE_AND_BACK {
             let put = fixture.hold_put();
-            put.execute_and_lose_reply();
+            put.lose(Loss::Reply);
             fixture.move_shard();
 
             fixture.describe("the test dropped any reply to a Put before the move");
@@ -178,54 +177,6 @@ fn a_put_loses_its_reply_before_a_move_5a() {
         }
         fixture.finish();
     });
-}
-
-/// Each call of the controller is executed, and its reply is lost, once or twice in a row. Before
-/// the controller repeats the call, a clerk that knows the new owner from an earlier configuration
-/// makes a write. The repeated call must not undo that write.
-#[test]
-fn a_controller_loses_each_reply_5a() {
-    lab_test!(long_test(), || {
-        let title = "Test (5A): a controller loses each reply ...";
-        let fixture = MoveFixture::with_lost_first_reply(title);
-        // The writer is always one move behind, so it knows the group to which the shard returns.
-        let mut writer = fixture.make_informed_clerk();
-        let stops = fixture.find_stops(&fixture.config_after_move(), any_call);
-
-        for lost_replies in [1, 2] {
-            for &stop in &stops {
-                let reader = fixture.make_informed_clerk();
-                let next_writer = fixture.make_informed_clerk();
-                let change = fixture.stop_move_at(stop);
-                lose_replies(&fixture, &change, lost_replies);
-
-                let operations = fixture.use_moving_shard(&writer, &reader);
-                change.proxy.open();
-                fixture.expect_done(change);
-                operations.finish(&fixture);
-                fixture.check_data();
-                writer = next_writer;
-            }
-        }
-        fixture.finish();
-    });
-}
-
-/// Lets `count` attempts of the controller's held call be executed, and drops their replies.
-fn lose_replies(fixture: &MoveFixture, change: &Running<Change>, count: usize) {
-    fixture.describe(format!(
-        "the controller was stopped {}; the test lets that call pass and drops any reply{}",
-        change.describe_stop(),
-        if count == 1 { "" } else { ", and does the same with a retry" }
-    ));
-
-    // Send each retry to the leader. The controller would usually try another server, which would
-    // not execute the call.
-    change.proxy.redirect_to(fixture.leaders());
-    for _ in 0..count {
-        change.execute_and_lose_reply();
-    }
-    change.proxy.end_redirection();
 }
 
 // ---- late requests ----
@@ -266,7 +217,7 @@ fn requests_arrive_during_a_later_move_5a() {
         for stop in stops {
             fixture.check_data();
             let change = fixture.stop_move_at(stop);
-            change.execute_and_lose_reply();
+            change.lose(Loss::Reply);
             for request in old_requests.of_last_moves(THERE_AND_BACK) {
                 old_requests.resend(&fixture, request);
             }

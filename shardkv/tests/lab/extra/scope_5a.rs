@@ -30,19 +30,10 @@ fn a_change_may_move_no_shard_5a() {
 /// one. Both groups must still serve their other shards.
 #[test]
 fn other_shards_are_served_during_a_move_5a() {
-    /// The shard's first move goes from group 1 to this group.
-    const NEW_OWNER: u64 = 2;
-
     lab_test!(long_test(), || {
         let fixture = MoveFixture::new("Test (5A): other shards during a move ...");
 
-        // Find the index of that call in an undisturbed move, and then move the shard back.
-        let config = fixture.config_after_move();
-        let stops = fixture.find_stops(&config, |call| call.server.group == NEW_OWNER);
-        let last_stop = stops.last().copied().unwrap_or_default();
-        fixture.move_shard();
-
-        let change = fixture.stop_move_at(last_stop);
+        let change = fixture.stop_move_at(fixture.find_stop_after_freeze());
         let place = change.describe_stop();
         fixture.describe(format!(
             "the test uses shards that do not move, with the controller stopped {place}"

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tester::{ServerName, lab_test};
 
-use super::move_fixture::{BOTH_OWNERS, MoveFixture, long_test, staying_shard};
+use super::move_fixture::{BOTH_OWNERS, MoveFixture, Stop, long_test, staying_shard};
 use super::old_requests::OldRequests;
 use crate::harness::SERVERS;
 
@@ -28,8 +28,8 @@ fn groups_restart_from_snapshots_5a() {
     });
 }
 
-/// Restarts both groups after the controller's call with the index `stop`, and before its retry.
-fn restart_during_move(fixture: &MoveFixture, stop: usize) {
+/// Restarts both groups after the controller's call at `stop`, and before its retry.
+fn restart_during_move(fixture: &MoveFixture, stop: Stop) {
     let reader = fixture.make_informed_clerk();
     let stragglers = fixture.prepare_stragglers();
 

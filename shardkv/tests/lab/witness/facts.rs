@@ -42,6 +42,7 @@ pub struct ControllerCall {
 }
 
 /// A call of a controller's function that has returned.
+#[derive(Clone)]
 pub struct FinishedCall {
     pub call: ControllerCall,
     pub returned_at: Duration,
@@ -91,6 +92,10 @@ pub struct Facts {
     pub proposals: BTreeMap<u64, Vec<Proposal>>,
     /// The function of a controller that has returned last.
     pub last_finished_call: Option<FinishedCall>,
+    /// The `init_controller` that has returned last.
+    pub last_takeover: Option<FinishedCall>,
+    /// When the store last rejected a Put.
+    pub last_rejected_put_at: Option<Duration>,
     /// For each shard, the last successful answer for one of its keys.
     pub last_served: BTreeMap<ShardId, Observation>,
     /// For each shard, the first call of a clerk since the last answer for one of its keys.

@@ -86,7 +86,11 @@ impl Witness {
         let mut state = self.state.lock();
         let ended = state.open_calls.by_id.remove(&id);
         if let Some(call) = ended.as_ref().and_then(OpenCall::to_controller_call) {
-            state.facts.last_finished_call = Some(FinishedCall { call, returned_at: run_time() });
+            let finished = FinishedCall { call, returned_at: run_time() };
+            if matches!(finished.call.function, Function::InitController) {
+                state.facts.last_takeover = Some(finished.clone());
+            }
+            state.facts.last_finished_call = Some(finished);
         }
         drop(state); // before `ended`, whose proxy must not be dropped under the lock
     }

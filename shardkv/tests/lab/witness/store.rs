@@ -13,7 +13,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvapi::{Get, Put};
+use kvapi::{Error, Get, Put};
 use labrpc::{Answer, CallError, Caller, ClientEnd, Request, Server, Service, Transport};
 use shardkv::Connect;
 
@@ -31,8 +31,8 @@ pub struct Store {
 }
 
 impl Store {
-    /// Starts the server. `on_put` is called after each accepted Put from the network.
-    pub fn start(on_put: impl Fn() + Send + Sync + 'static) -> Store {
+    /// Starts the server. `on_put` is called with the outcome of each Put from the network.
+    pub fn start(on_put: impl Fn(Result<(), Error>) + Send + Sync + 'static) -> Store {
         let kv_server = kvsrv::KvServer::new();
         let server = Server::new().add(kv_server.service());
         let direct_end = ClientEnd::new(Arc::new(DirectTransport { server }));
@@ -60,17 +60,15 @@ fn forward_gets(service: Service, store: ClientEnd) -> Service {
     })
 }
 
-/// Does the same for Put, and calls `on_put` before the reply to an accepted Put is sent.
+/// Does the same for Put, and calls `on_put` before the reply is sent.
 fn forward_puts(
     service: Service,
     store: ClientEnd,
-    on_put: impl Fn() + Send + Sync + 'static,
+    on_put: impl Fn(Result<(), Error>) + Send + Sync + 'static,
 ) -> Service {
     service.method::<Put>(move |args| {
         let reply = store.call::<Put>(&args).expect("the store answers a Put");
-        if reply.outcome.is_ok() {
-            on_put();
-        }
+        on_put(reply.outcome);
         reply
     })
 }

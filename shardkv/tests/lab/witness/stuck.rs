@@ -162,8 +162,30 @@ impl StuckCall<'_> {
         let evidence =
             format!("configuration {current_num} is current{departure}; {last_store_reply}");
         let rule = self.controller_rule(current_num);
-        let hint = (rule == OVERTAKEN_RULE).then(|| self.hint_for_overtaken_controller());
+        let hint = if rule == OVERTAKEN_RULE {
+            Some(self.hint_for_overtaken_controller())
+        } else {
+            self.hint_for_working_controller()
+        };
         Diagnosis { rule, evidence, hint }
+    }
+
+    /// A guess at why a controller does not get on, from who still answers it.
+    fn hint_for_working_controller(&self) -> Option<&'static str> {
+        let calls_groups = self.traffic.request.is_some_and(|request| is_recent(request.sent_at));
+        if self.traffic.reply.is_some() {
+            Some(
+                "a group keeps replying: what does it answer if this step, or a later one of the \
+                 same move, has been made already, and what does the controller do then?",
+            )
+        } else if !calls_groups && self.traffic.store_replied_at.is_some_and(is_recent) {
+            Some(
+                "the controller calls only the store: does it wait for another controller, which \
+                 may have crashed, or repeat a Put that can no longer succeed?",
+            )
+        } else {
+            None
+        }
     }
 
     fn hint_for_overtaken_controller(&self) -> &'static str {
@@ -171,7 +193,8 @@ impl StuckCall<'_> {
             "the controller keeps reading the store: does it stop once the current number has \
              reached that of its change?"
         } else {
-            "does the controller read the store again when a group is silent or rejects a request?"
+            "does the controller read the store again when a group is silent, has no leader, or \
+             rejects a request?"
         }
     }
 

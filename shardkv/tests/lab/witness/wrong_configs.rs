@@ -1,15 +1,16 @@
 //! The rules for configurations, and their reports: numbers never fall, a number has one
-//! configuration, and `Done` means that a configuration is or has been current.
+//! configuration, `Done` means that a configuration is or has been current, and `Superseded` needs
+//! a competitor.
 //!
-//! Each function compares a new observation with the [`Facts`], which list the configurations that
-//! `query` has returned so far (the *publications*). It returns a finding if its rule is broken.
+//! Each `find_` function compares a new observation with the [`Facts`], which list what `query` has
+//! returned so far (the *publications*). It returns a finding if its rule is broken.
 
 use std::time::Duration;
 
 use shardkv::{ConfigNum, ShardConfig};
 use tester::{Finding, run_time};
 
-use super::facts::{Facts, Function};
+use super::facts::{Facts, FinishedCall, Function};
 use crate::proxy::{STORE_SERVER, client_node};
 
 const OVERWRITE_HINT: &str = "a configuration was overwritten: does the Put that publishes a \
@@ -17,6 +18,8 @@ const OVERWRITE_HINT: &str = "a configuration was overwritten: does the Put that
 const RIVAL_HINT: &str = "two changes wanted this number: does a controller go on, or return Done, \
     only if the store has its whole configuration, also after ErrMaybe? Can the record of the \
     winner be overwritten or cleared?";
+const UNPUBLISHED_HINT: &str = "the change was not published: can the controller give up on a call, \
+    take a rejected step for the end of the change, or overlook that its last Put has failed?";
 
 /// Checks the number that a query has just returned against `num_before`, the highest one that was
 /// known when the query began.
@@ -92,8 +95,49 @@ pub fn find_false_done(
     let mut finding = finding.step(called_at, [controller], call);
     if rival.is_some() {
         finding = with_winner(facts, finding, num).race_at(STORE_SERVER).hint(RIVAL_HINT);
+    } else {
+        finding = finding.hint(UNPUBLISHED_HINT);
     }
     Some(facts.with_publication(finding, num, publication).nodes([STORE_SERVER]))
+}
+
+/// The report for the change that has just returned `Superseded`, although nobody competes with it.
+pub fn explain_superseded(facts: &Facts) -> Finding {
+    const RULE: &str = "a change succeeds unless another one competes with it";
+    const OBSERVED: &str =
+        "change_config_to returned Superseded, although no other controller is running";
+    const TAKEOVER_HINT: &str = "did init_controller leave a recorded change unfinished, perhaps \
+        because the change moves no shard, or because the store rejected a Put?";
+    const MAYBE_HINT: &str = "the store has rejected a Put during this call: was that the retry of \
+        a Put that had succeeded? After ErrMaybe, does the controller read the key again?";
+
+    let FinishedCall { call, .. } = facts.last_finished_call.as_ref().expect("it has returned");
+    let finding = if let Function::ChangeConfigTo { num } = call.function
+        && let Some(takeover) = find_takeover_without_effect(facts, num)
+    {
+        // This call may be right to give way to a change that is still recorded.
+        let observed = format!(
+            "init_controller has returned without completing an earlier change to configuration \
+             {num}, and then {OBSERVED}"
+        );
+        let successor = client_node(takeover.call.client);
+        let text = format!("{successor} returns from init_controller");
+        let finding = facts.finding(RULE, observed, Some(TAKEOVER_HINT));
+        finding.step(takeover.returned_at, [&successor], text)
+    } else {
+        let was_rejected = facts.last_rejected_put_at.is_some_and(|time| time >= call.called_at);
+        facts.finding(RULE, OBSERVED.to_owned(), was_rejected.then_some(MAYBE_HINT))
+    };
+    facts.with_finished_call(finding).race_at(STORE_SERVER).not_safety()
+}
+
+/// The last takeover, if a change to configuration `num` had begun before it, and was still not
+/// complete after it.
+fn find_takeover_without_effect(facts: &Facts, num: u64) -> Option<&FinishedCall> {
+    let takeover = facts.last_takeover.as_ref()?;
+    let had_begun = facts.first_proposed_at(num)? <= takeover.call.called_at;
+    let was_complete = facts.published_at(num).is_some_and(|time| time <= takeover.returned_at);
+    (had_begun && !was_complete).then_some(takeover)
 }
 
 /// Adds the beginning of the change that has got the number `num`.

@@ -178,6 +178,14 @@ impl MoveFixture {
         }));
     }
 
+    /// A cheaper check for tests with many cases, which call [`check_data`](Self::check_data) only
+    /// at their end. Writes the main keys of the two shards that move.
+    pub fn check_moved_shards(&self) {
+        let clerk = self.make_clerk();
+        self.write(&clerk, &main_key(MOVING_SHARD));
+        self.write(&clerk, &main_key(SECOND_SHARD));
+    }
+
     /// Like [`check_data`](Self::check_data), and also checks that a former owner serves nobody:
     /// the reader must see the latest value, and the released Put must end up at the present owner.
     pub fn check_data_and_stragglers(&self, Stragglers { reader, put }: Stragglers) {

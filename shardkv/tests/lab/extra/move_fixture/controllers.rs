@@ -1,15 +1,7 @@
 //! Runs the functions of controllers in the background, and stops them at chosen RPCs.
 //!
-//! A *stop* is an index into the calls that a controller makes during one change, to the leaders of
-//! the groups and to the *store*, which keeps the configuration. For example:
-//!
-//! ```text
-//!   stop   0           1           2             3              …
-//!   call   Get store   Put store   Freeze to G1  Install to G2
-//! ```
-//! Each solution makes different calls, so a test finds the stops in an undisturbed change, and
-//! then uses each in a similar one. The controller's proxy holds that call back, and all later
-//! ones, until the test opens it.
+//! The controller's proxy holds back the call at a [`Stop`], and all later ones, until the test
+//! opens it.
 //!
 //! The functions without a `controller` argument use the fixture's default one, the *mover*.
 
@@ -20,14 +12,9 @@ use labrpc::Answer;
 use shardkv::{Change, ShardConfig};
 use tester::ServerName;
 
-use super::{MoveFixture, Running, sample};
+use super::{MoveFixture, Owner, Running, Stop};
 use crate::proxy::Call;
 use crate::witness::Controller;
-
-/// Makes [`MoveFixture::find_stops`] select every call.
-pub fn any_call(_call: &Call) -> bool {
-    true
-}
 
 impl MoveFixture {
     // ---- starting a function ----
@@ -71,20 +58,10 @@ impl MoveFixture {
 
     // ---- running it to its end ----
 
-    /// Makes a new controller, and returns it once its `init_controller` has returned.
-    pub fn take_over(&self) -> Controller {
-        let controller = self.make_controller();
-        self.wait_for(self.start_takeover(&controller));
-        controller
-    }
-
     /// Waits for a change that has no competitor, and therefore must return `Done`.
     pub fn expect_done(&self, change: Running<Change>) {
         if self.wait_for(change) != Change::Done {
-            let rule = "a change succeeds unless another one competes with it";
-            let observed =
-                "change_config_to returned Superseded, although no other controller is running";
-            self.witness.fail_not_safety(rule, observed.to_owned());
+            self.witness.fail_for_superseded();
         }
     }
 
@@ -104,39 +81,41 @@ impl MoveFixture {
 
     /// Makes an undisturbed change to `new`. Returns the stops at the selected calls, or a sample
     /// of them if there are many.
-    pub fn find_stops(&self, new: &ShardConfig, is_selected: fn(&Call) -> bool) -> Vec<usize> {
+    pub fn find_stops(&self, new: &ShardConfig, is_selected: impl Fn(&Call) -> bool) -> Vec<Stop> {
         self.change_to(&self.mover, new);
         let calls = self.mover.proxy.counted_calls();
         self.check_data();
-        sample((0..calls.len()).filter(|&stop| is_selected(&calls[stop])).collect())
+        Stop::list(&calls, is_selected)
     }
 
     /// Moves the moving shard once, and returns the stops at the calls to its two groups.
-    pub fn find_stops_at_groups(&self) -> Vec<usize> {
+    pub fn find_stops_at_groups(&self) -> Vec<Stop> {
         self.find_stops(&self.config_after_move(), Call::is_to_group)
+    }
+
+    /// Moves the moving shard once, and returns the stop at the last call to its new owner. At that
+    /// point of a move, the old owner has frozen the shard.
+    pub fn find_stop_after_freeze(&self) -> Stop {
+        let new_owner = self.gid_in_next_move(Owner::New);
+        let config = self.config_after_move();
+        let stops = self.find_stops(&config, |call| call.server.group == new_owner);
+        stops.last().copied().unwrap_or(Stop::FIRST_AT_GROUPS)
     }
 
     /// Begins a change, and returns when its controller has reached `stop`.
     pub fn stop_change_at(
         &self,
-        stop: usize,
+        stop: Stop,
         controller: &Controller,
         new: &ShardConfig,
     ) -> Running<Change> {
-        controller.proxy.close_after(stop, self.leaders_and_store());
+        stop.set(&controller.proxy, self.leaders_and_store());
         self.start_change(controller, new).run_to_stop()
     }
 
     /// Begins to move the moving shard, and returns when the mover has reached `stop`.
-    pub fn stop_move_at(&self, stop: usize) -> Running<Change> {
+    pub fn stop_move_at(&self, stop: Stop) -> Running<Change> {
         self.stop_change_at(stop, &self.mover, &self.config_after_move())
-    }
-
-    /// Lets a new controller begin to take over, and returns when it has reached `stop`.
-    pub fn stop_takeover_at(&self, stop: usize) -> Running<()> {
-        let controller = self.make_controller();
-        controller.proxy.close_after(stop, self.leaders_and_store());
-        self.start_takeover(&controller).run_to_stop()
     }
 
     // ---- repeating its requests ----

@@ -3,7 +3,7 @@
 //!
 //! Each solution chooses its own steps for a move. So a test first counts the controller's calls in
 //! an undisturbed move. It then makes one more move for each of these calls, and stops the
-//! controller just before that call, whose index is the *stop*. Only calls to the store and to
+//! controller just before that call, which is the *stop*. Only calls to the store and to
 //! leaders count, because the others have no effect. A typical test looks like this:
 //!
 //! ```text
@@ -32,6 +32,8 @@ mod configs;
 mod controllers;
 mod running;
 mod servers;
+mod stops;
+mod takeovers;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -42,13 +44,13 @@ use tester::{Client, TestOptions};
 
 use crate::dataset::keys_in_shard;
 use crate::harness::{FIRST_GID, Fixture, Setup, first_config};
-use crate::proxy::STORE_SERVER;
 use crate::witness::Controller;
 pub use clerks::{Method, Stragglers};
 pub use configs::{Edit, Owner, random_gid};
-pub use controllers::any_call;
-pub use running::Running;
-pub use servers::connect_only_to;
+pub use running::{Loss, Running};
+pub use servers::{Outage, connect_only_to};
+pub use stops::{Stop, any_call};
+pub use takeovers::BegunChange;
 
 // ---- groups, shards and keys ----
 
@@ -96,6 +98,12 @@ const TEST_LIMIT: Duration = Duration::from_secs(3600);
 pub const MAX_RAFT_STATE: usize = 2000;
 /// The rate of an undisturbed clock, in percent.
 pub const NORMAL_CLOCK_RATE: u32 = 100;
+
+/// The length of an outage that exhausts a bounded number of retries. It is shortened on threads,
+/// where it takes real time.
+pub fn long_downtime() -> Duration {
+    Duration::from_secs(if labrt::is_simulated() { 12 } else { 1 })
+}
 
 /// The options of every test with a [`MoveFixture`], which lift the usual time limit.
 pub fn long_test() -> TestOptions {
@@ -145,16 +153,31 @@ impl MoveFixture {
         fixture
     }
 
-    /// Like [`MoveFixture::new`], but the store's first reply to `init_config` is lost.
-    pub fn with_lost_first_reply(title: &str) -> MoveFixture {
-        let fixture = MoveFixture::start_servers(title);
+    /// Like [`MoveFixture::new`], but the first attempt of each call in `init_config` is lost.
+    pub fn with_losses_at_start(title: &str, loss: Loss) -> MoveFixture {
+        /// Enough for a call for each shard, and some to the store.
+        const MAX_LOSSES: usize = shardkv::SHARDS + 4;
 
-        fixture.mover.proxy.close_at_next_call_to(vec![STORE_SERVER]);
+        let fixture = MoveFixture::start_servers(title);
+        let proxy = &fixture.mover.proxy;
+        fixture.describe(format!("at each call of init_config, {loss}"));
+
+        proxy.close_at_next_call_to(fixture.leaders_and_store());
         let init = fixture.start_init_config(first_config());
-        fixture.describe("the test drops the store's first reply to init_config");
-        init.run_for(CALL_LIMIT);
-        init.execute_and_lose_reply();
-        init.proxy.open();
+        for _ in 0..MAX_LOSSES {
+            init.run_for(CALL_LIMIT);
+            if !proxy.is_closed() {
+                break;
+            }
+            init.lose(loss);
+
+            // The retry passes, whichever server it is meant for.
+            proxy.redirect_to(fixture.leaders());
+            proxy.open();
+            proxy.end_redirection();
+            proxy.close_at_next_call_to(fixture.leaders_and_store());
+        }
+        proxy.open();
         fixture.wait_for(init);
 
         fixture.fill_and_distribute_shards();

@@ -4,6 +4,7 @@
 //! closed, they are held back, and the call is *stopped*. Nothing in the solution is paused, so it
 //! sees only a network that has become very slow.
 
+use std::fmt;
 use std::time::Duration;
 
 use labrt::JoinHandle;
@@ -12,6 +13,27 @@ use tester::run_time;
 
 use super::{CALL_LIMIT, MoveFixture, REQUEST_TIME};
 use crate::proxy::Proxy;
+
+/// How often a test looks whether a call has got to the next point.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The message of an RPC that the network loses. The caller cannot tell which it was.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Loss {
+    /// The call has no effect.
+    Request,
+    /// The call is executed.
+    Reply,
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Loss::Request => "the test drops that call",
+            Loss::Reply => "the test lets that call pass and drops any reply",
+        })
+    }
+}
 
 /// A call of a clerk or a controller, on a task of its own. Dropping it does not end the call, so a
 /// controller that is left stopped looks as if it had crashed.
@@ -33,8 +55,6 @@ impl<T> Running<T> {
 
     /// Waits until the call returns or its gate closes, for at most `limit`.
     pub fn run_for(&self, limit: Duration) {
-        const POLL_INTERVAL: Duration = Duration::from_millis(5);
-
         let start = labrt::now();
         while !self.has_returned() && !self.proxy.is_closed() && start.elapsed() < limit {
             labrt::sleep(POLL_INTERVAL);
@@ -53,10 +73,17 @@ impl<T> Running<T> {
         self
     }
 
-    /// Lets the server execute the held RPC, but drops its reply. The caller's retry is held again.
-    pub fn execute_and_lose_reply(&self) {
-        self.proxy.send_and_lose_replies();
-        labrt::sleep(REQUEST_TIME);
+    /// Loses the held RPC or its reply, and waits for the caller's next RPC, which is held again.
+    pub fn lose(&self, loss: Loss) {
+        match loss {
+            Loss::Request => self.proxy.lose_requests(),
+            Loss::Reply => self.proxy.send_and_lose_replies(),
+        }
+
+        let start = labrt::now();
+        while !self.has_returned() && !self.proxy.holds_call() && start.elapsed() < REQUEST_TIME {
+            labrt::sleep(POLL_INTERVAL);
+        }
     }
 
     /// Where the call was stopped, such as `before its call 3 (FreezeShard to G1)`.
@@ -74,6 +101,12 @@ impl MoveFixture {
     /// from now on, the fixture's checker fails the test and explains what the function is waiting
     /// for.
     pub fn wait_for<T>(&self, running: Running<T>) -> T {
+        self.wait_for_return(&running);
+        KvHarness::join(running.task)
+    }
+
+    /// Like [`wait_for`](Self::wait_for), but does not take the result.
+    pub fn wait_for_return<T>(&self, running: &Running<T>) {
         // The pause doubles, so that quick calls add little time and slow ones need few polls.
         const FIRST_PAUSE: Duration = Duration::from_millis(1);
         const MAX_PAUSE: Duration = Duration::from_millis(50);
@@ -86,6 +119,5 @@ impl MoveFixture {
             pause = (2 * pause).min(MAX_PAUSE);
             self.witness.report_stuck_call(CALL_LIMIT, start, is_caller);
         }
-        KvHarness::join(running.task)
     }
 }

@@ -1,8 +1,9 @@
 //! Finds the servers at which a test aims its faults: leaders, followers, and the *store*, which
-//! keeps the configuration.
+//! keeps the configuration. Also causes the outages of whole groups.
 //!
 //! Leaders are found by asking each server's Raft directly, so this works during partitions too.
 
+use std::fmt;
 use std::time::Duration;
 
 use tester::{Client, ServerName, fatal};
@@ -11,7 +12,59 @@ use super::{CALL_LIMIT, GIDS, MoveFixture};
 use crate::harness::SERVERS;
 use crate::proxy::STORE_SERVER;
 
+/// The ways in which a group can be out of service. In each, a call to one of its servers fails
+/// or is answered at once, so the caller needs no timeout.
+#[derive(Clone, Copy)]
+pub enum Outage {
+    /// No server answers.
+    Down,
+    /// One server answers `WrongLeader`, and the others are down.
+    MajorityDown,
+    /// All servers answer `WrongLeader`, because they cannot reach each other.
+    Partitioned,
+}
+
+impl Outage {
+    pub const ALL: [Outage; 3] = [Outage::Down, Outage::MajorityDown, Outage::Partitioned];
+}
+
+/// Continues a sentence whose subject is the group.
+impl fmt::Display for Outage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Outage::Down => "is down",
+            Outage::MajorityDown => "has no leader, because only one of its servers runs",
+            Outage::Partitioned => "has no leader, because its servers cannot reach each other",
+        })
+    }
+}
+
 impl MoveFixture {
+    /// Puts a group out of service. Its servers restart, so that none remains a leader.
+    pub fn begin_outage(&self, gid: u64, outage: Outage) {
+        let running_servers = match outage {
+            Outage::Down => 0,
+            Outage::MajorityDown => 1,
+            Outage::Partitioned => SERVERS,
+        };
+
+        // A server that starts is not connected to its peers.
+        let group = self.group(gid);
+        group.shutdown();
+        for server in 0..running_servers {
+            group.start_server(server);
+        }
+    }
+
+    /// Starts the servers of a group that are down, and connects all of them.
+    pub fn end_outage(&self, gid: u64) {
+        let group = self.group(gid);
+        for server in (0..SERVERS).filter(|&server| !group.is_running(server)) {
+            group.start_server(server);
+        }
+        group.connect_all();
+    }
+
     /// Waits until exactly one running server of the group claims to lead it.
     pub fn wait_for_leader(&self, gid: u64) -> ServerName {
         const POLL_INTERVAL: Duration = Duration::from_millis(20);

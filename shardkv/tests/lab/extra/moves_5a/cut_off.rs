@@ -1,7 +1,7 @@
 //! Moves during which one server is cut off from its group, and so falls behind. Whatever that
 //! server still believes about the shard, it must not act on it.
 //!
-//! A *stop* is the index of the controller's RPC that its proxy holds back until the test opens it.
+//! A *stop* is the controller's RPC that its proxy holds back until the test opens it.
 //! An *informed* clerk has cached the shard's present owner. These scenarios need no assertions,
 //! because the fixture compares every answer of a clerk with the earlier ones.
 
@@ -13,12 +13,12 @@ use tester::kv::TestClerk;
 use super::set_links_from;
 use crate::dataset::FOLLOWER_LAG;
 use crate::extra::move_fixture::{
-    MOVING_SHARD, MoveFixture, Owner, REQUEST_TIME, Stragglers, connect_only_to, main_key,
+    MOVING_SHARD, MoveFixture, Owner, REQUEST_TIME, Stop, Stragglers, connect_only_to, main_key,
 };
 use crate::proxy::STORE_SERVER;
 
 /// Makes one move, in which `owner` elects a new leader while the controller is held at `stop`.
-pub fn replace_leader_during_move(fixture: &MoveFixture, stop: usize, owner: Owner) {
+pub fn replace_leader_during_move(fixture: &MoveFixture, stop: Stop, owner: Owner) {
     /// Two servers have usually elected a leader after this time.
     const ELECTION_TIME: Duration = Duration::from_millis(1500);
 
@@ -83,7 +83,7 @@ pub fn move_without_the_leader(fixture: &MoveFixture) {
 }
 
 /// Makes three moves. A follower is cut off at `stop` in the first, and is asked in the third.
-pub fn move_past_stale_follower(fixture: &MoveFixture, clerk: &TestClerk, stop: usize) {
+pub fn move_past_stale_follower(fixture: &MoveFixture, clerk: &TestClerk, stop: Stop) {
     /// Long enough for the controller to try every server of the group.
     const SEARCH_TIME: Duration = Duration::from_secs(3);
 

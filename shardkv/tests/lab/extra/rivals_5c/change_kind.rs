@@ -12,6 +12,8 @@ pub enum ChangeKind {
     Forward,
     /// It goes to the previous group in that ring.
     Backward,
+    /// Two shards swap their groups. They must have different ones, so no other move may precede.
+    Swap,
     /// Only the number of the configuration changes.
     Idle,
     /// This group joins or leaves without a shard.
@@ -27,6 +29,7 @@ impl ChangeKind {
         let edit = match self {
             ChangeKind::Forward => move_along_ring(fixture, 1),
             ChangeKind::Backward => move_along_ring(fixture, GIDS.len() - 1),
+            ChangeKind::Swap => return fixture.config_after_swap(),
             ChangeKind::Idle => move_along_ring(fixture, 0),
             ChangeKind::ToggleMember(gid) if fixture.has_group(gid) => Edit::leave(gid),
             ChangeKind::ToggleMember(gid) => Edit::join(gid),

@@ -2,7 +2,7 @@
 //! therefore want the same number. Exactly one of the changes must be made.
 //!
 //! Such a race is decided at the *store*, the server that keeps the configuration. So the first
-//! controller's proxy holds back one of its calls to the store, whose index is the *stop*, while
+//! controller's proxy holds back one of its calls to the store, the *stop*, while
 //! the second controller begins. The fixture notices if both changes become current, and
 //! [`check_one_is_current`] if neither does.
 
@@ -10,7 +10,7 @@ use shardkv::ShardConfig;
 
 use super::CHANGE_TIME;
 use super::change_kind::ChangeKind::{self, Backward, Forward, Idle, Random, ToggleMember};
-use crate::extra::move_fixture::{MoveFixture, sample};
+use crate::extra::move_fixture::{MoveFixture, Stop, sample};
 use crate::proxy::Call;
 
 /// Two changes that are computed from the same configuration.
@@ -18,12 +18,12 @@ pub struct Race {
     first: ChangeKind,
     second: ChangeKind,
     /// The call to the store at which the first controller is stopped while the second one begins.
-    stop: usize,
+    stop: Stop,
     /// Whether that call is then lost, so that its retry may get `ErrMaybe`.
     is_call_lost: bool,
 }
 
-/// Lists the races. Either change, both or neither may move a shard.
+/// Lists the races. Either change, both or neither may move a shard, and they may be equal.
 pub fn plan_races(fixture: &MoveFixture) -> Vec<Race> {
     let spare_gid = fixture.new_gid();
     fixture.start_group(spare_gid);
@@ -31,28 +31,26 @@ pub fn plan_races(fixture: &MoveFixture) -> Vec<Race> {
     let stops_with_move = fixture.find_stops(&Forward.next_config(fixture), Call::is_to_store);
     let stops_without_move = fixture.find_stops(&toggle.next_config(fixture), Call::is_to_store);
 
-    // Two different moves of the same shard are tried in every way.
+    // The random changes come last, because the others need all groups as members.
     let mut races = Vec::new();
-    for &stop in &stops_with_move {
-        for is_call_lost in [false, true] {
-            races.push(Race { first: Forward, second: Backward, stop, is_call_lost });
-        }
-    }
-
-    // The seed chooses among the other pairs.
-    let mut candidates = Vec::new();
     for (first, second, stops) in [
+        (Forward, Backward, &stops_with_move),
+        (Forward, Forward, &stops_with_move),
         (Forward, toggle, &stops_with_move),
         (toggle, Forward, &stops_without_move),
         (toggle, Idle, &stops_without_move),
         (Random, Random, &stops_without_move),
     ] {
         for &stop in stops {
-            candidates.push(Race { first, second, stop, is_call_lost: labrt::random_bool(0.5) });
+            races.push(Race { first, second, stop, is_call_lost: false });
+            if !stop.only_reads() {
+                races.push(Race { first, second, stop, is_call_lost: true });
+            }
         }
     }
-    races.extend(sample(candidates));
-    races
+
+    // On threads, all of them would take too long.
+    if labrt::is_simulated() { races } else { sample(races) }
 }
 
 /// Runs both changes of a race, and checks that one of them has become current.

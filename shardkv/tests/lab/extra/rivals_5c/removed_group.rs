@@ -1,12 +1,13 @@
 //! A controller is calling a group that disappears for good.
 //!
 //! The controller's proxy holds back a call to the group. Meanwhile another controller finishes the
-//! change and removes the group, whose servers the test then destroys. The first controller will
-//! never get an answer, so it must notice by itself that its change is over.
+//! change and removes the group, which the test then puts out of service. The first controller will
+//! never find a leader, so it must notice by itself that its change is over.
 
 use shardkv::ShardConfig;
 
-use crate::extra::move_fixture::{Edit, MOVING_SHARD, MoveFixture, Running};
+use super::overtaking::StoppedIn;
+use crate::extra::move_fixture::{Edit, MOVING_SHARD, MoveFixture, Outage, Running};
 use crate::harness::FIRST_GID;
 
 /// The circumstances in which the controller is stopped.
@@ -14,6 +15,8 @@ use crate::harness::FIRST_GID;
 pub struct Removal {
     pub change: GroupChange,
     pub stopped_in: StoppedIn,
+    /// What remains of the group after it has left.
+    pub outage: Outage,
 }
 
 /// What the interrupted change does to the group.
@@ -23,13 +26,6 @@ pub enum GroupChange {
     Join,
     /// The group gives that shard away, and leaves.
     Leave,
-}
-
-/// The function of the controller that is calling the group.
-#[derive(Clone, Copy)]
-pub enum StoppedIn {
-    ChangeConfigTo,
-    InitController,
 }
 
 /// Stops a controller at its call number `stop` to a new group, and lets it continue when that
@@ -52,7 +48,7 @@ pub fn overtake_and_remove_group(fixture: &MoveFixture, removal: Removal, stop: 
         StoppedIn::ChangeConfigTo => {
             first.proxy.close_after(stop, vec![fixture.wait_for_leader(gid)]);
             let change = fixture.start_change(&first, &config).run_to_stop();
-            remove_group_and_resume(fixture, gid, change)
+            remove_group_and_resume(fixture, gid, removal.outage, change)
         }
         StoppedIn::InitController => {
             // The first controller never continues, which leaves its change to the second.
@@ -62,25 +58,31 @@ pub fn overtake_and_remove_group(fixture: &MoveFixture, removal: Removal, stop: 
             let second = fixture.make_controller();
             second.proxy.close_after(stop, vec![fixture.wait_for_leader(gid)]);
             let takeover = fixture.start_takeover(&second).run_to_stop();
-            remove_group_and_resume(fixture, gid, takeover)
+            remove_group_and_resume(fixture, gid, removal.outage, takeover)
         }
     }
 }
 
-/// Lets another controller take over and remove the group, which is shut down for good. Then the
+/// Lets another controller take over and remove the group, whose `outage` never ends. Then the
 /// `stopped` function must return. Returns whether a call of that function was being held.
-fn remove_group_and_resume<T>(fixture: &MoveFixture, gid: u64, stopped: Running<T>) -> bool {
+fn remove_group_and_resume<T>(
+    fixture: &MoveFixture,
+    gid: u64,
+    outage: Outage,
+    stopped: Running<T>,
+) -> bool {
     let has_held_call = !stopped.proxy.counted_calls().is_empty();
 
     let successor = fixture.take_over();
     if fixture.has_group(gid) {
         fixture.change_to(&successor, &config_without(fixture, gid));
     }
-    fixture.cluster().exit_group(gid);
+    fixture.begin_outage(gid, outage);
 
-    fixture.describe(format!("G{gid} was shut down for good while a controller was stopped"));
+    fixture.describe(format!("G{gid} has left while a controller was stopped, and {outage}"));
     stopped.proxy.open_and_lose_requests();
     fixture.wait_for(stopped);
+    fixture.cluster().exit_group(gid);
 
     fixture.describe(format!("the stopped controller has returned, and G{gid} has left"));
     fixture.check_data();

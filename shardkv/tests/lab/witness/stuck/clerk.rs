@@ -37,7 +37,8 @@ impl StuckCall<'_> {
         let hint = if is_informed {
             "does the clerk use the servers of the latest configuration?"
         } else {
-            "does the clerk call query after ErrWrongGroup, and after silence?"
+            "does the clerk call query after ErrWrongGroup, when a group has no leader, and after \
+             silence?"
         };
         let mut evidence = format!("{ownership}; {}", self.describe_last_store_reply());
         if self.traffic.store_replied_at.is_some_and(is_recent) && !is_informed {

@@ -1,0 +1,122 @@
+//! Part 5A: a clerk with an old configuration finds the new owner, whatever the former one does.
+//!
+//! Each test has a Get and a Put that go to the former owner first, the *stragglers*. Both must
+//! return in time once the shard has moved, and the fixture checks their answers.
+
+use kvapi::Version;
+use tester::lab_test;
+
+use super::move_fixture::{
+    MOVING_SHARD, MoveFixture, Outage, Running, Stragglers, connect_only_to, long_downtime,
+    long_test, main_key,
+};
+
+/// The former owner stays in the configuration. It serves its other shards, is cut off from the
+/// clerks, is down, or has no leader. Catches: a clerk that stays with a group for as long as some
+/// or all of its servers answer `WrongLeader`.
+#[test]
+fn a_clerk_leaves_a_former_owner_in_any_state_5a() {
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5A): a former owner in each state ...");
+
+        let (gid, stragglers) = leave_stragglers_behind(&fixture);
+        fixture.describe(format!("the shard has left G{gid}, which serves other shards"));
+        Calls::start(&fixture, stragglers).finish(&fixture);
+
+        let (gid, stragglers) = leave_stragglers_behind(&fixture);
+        cut_off_from_group(&fixture, &stragglers, gid);
+        fixture.describe(format!("the shard has left G{gid}, which the clerk cannot reach"));
+        Calls::start(&fixture, stragglers).finish(&fixture);
+
+        for outage in Outage::ALL {
+            let (gid, stragglers) = leave_stragglers_behind(&fixture);
+            fixture.begin_outage(gid, outage);
+            fixture.describe(format!("the shard has left G{gid}, which {outage}"));
+            Calls::start(&fixture, stragglers).finish(&fixture);
+            fixture.end_outage(gid);
+        }
+
+        fixture.check_data();
+        fixture.finish();
+    });
+}
+
+/// The clerks ask in vain for a long time before the shard moves: first its owner is out of their
+/// reach, and then it has frozen the shard. Catches: a clerk that gives up after some attempts, or
+/// that stops reading the configuration because it has found no newer one.
+#[test]
+fn a_clerk_waits_for_a_late_move_5a() {
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5A): a clerk waits for a late move ...");
+        wait_for_unreachable_owner(&fixture);
+        wait_for_frozen_shard(&fixture);
+        fixture.check_data();
+        fixture.finish();
+    });
+}
+
+fn wait_for_unreachable_owner(fixture: &MoveFixture) {
+    let gid = fixture.owner_of(MOVING_SHARD);
+    let stragglers = fixture.prepare_stragglers();
+    cut_off_from_group(fixture, &stragglers, gid);
+    fixture.describe(format!(
+        "the clerk cannot reach G{gid}, and asks for {:?} before the shard leaves that group",
+        long_downtime()
+    ));
+
+    let calls = Calls::start(fixture, stragglers);
+    labrt::sleep(long_downtime());
+    fixture.move_shard();
+    calls.finish(fixture);
+}
+
+fn wait_for_frozen_shard(fixture: &MoveFixture) {
+    let stop = fixture.find_stop_after_freeze();
+    let stragglers = fixture.prepare_stragglers();
+    let change = fixture.stop_move_at(stop);
+    fixture.describe(format!(
+        "the clerk asks while the controller is stopped {} for {:?}",
+        change.describe_stop(),
+        long_downtime()
+    ));
+
+    let calls = Calls::start(fixture, stragglers);
+    labrt::sleep(long_downtime());
+    change.proxy.open();
+    fixture.expect_done(change);
+    calls.finish(fixture);
+}
+
+/// Moves the shard and writes to it. Returns its former owner, and clerks that know only that one.
+fn leave_stragglers_behind(fixture: &MoveFixture) -> (u64, Stragglers) {
+    let gid = fixture.owner_of(MOVING_SHARD);
+    let stragglers = fixture.prepare_stragglers();
+    fixture.move_shard();
+    fixture.check_data();
+    (gid, stragglers)
+}
+
+/// Makes the network lose all messages between the stragglers and the group.
+fn cut_off_from_group(fixture: &MoveFixture, stragglers: &Stragglers, gid: u64) {
+    let other_servers = fixture.servers_except(&fixture.group(gid).server_names());
+    connect_only_to(stragglers.reader.client(), &other_servers);
+    connect_only_to(stragglers.put.proxy.client(), &other_servers);
+}
+
+/// The stragglers' Get and Put, while they run.
+struct Calls {
+    get: Running<Version>,
+    put: Running<()>,
+}
+
+impl Calls {
+    fn start(fixture: &MoveFixture, Stragglers { reader, put }: Stragglers) -> Calls {
+        put.proxy.open();
+        Calls { get: fixture.start_read(&reader, &main_key(MOVING_SHARD)), put }
+    }
+
+    fn finish(self, fixture: &MoveFixture) {
+        fixture.wait_for(self.get);
+        fixture.wait_for(self.put);
+    }
+}
