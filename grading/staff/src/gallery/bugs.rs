@@ -18,14 +18,17 @@
 //! that is not a bug itself, but that a run can enable in addition to a bug. `caught by` lists
 //! words from the first line of reports that name the rule or the cause. Optional lines `seen in:`
 //! name systems or people with this bug. An optional line `part: 3a` marks a mistake that the guide
-//! to part 3A warns about; only that part's tests then run on the bug. Lines with `#` are comments.
+//! to part 3A warns about; only that part's tests then run on the bug. An optional line
+//! `harm: safety` marks a bug that can break Raft's safety or linearizability, which the tests must
+//! catch without luck. Lines with `#` are comments.
 
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 use handout::edits::{self, Edit, Entry};
 
-const PROPERTIES: [&str; 6] = ["believed", "breaks", "caught by", "tests", "part", "seen in"];
+const PROPERTIES: [&str; 7] =
+    ["believed", "breaks", "harm", "caught by", "tests", "part", "seen in"];
 
 /// The kind of a planted change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,6 +53,8 @@ pub struct Bug {
     pub believed: String,
     /// The rule that it breaks.
     pub breaks: String,
+    /// Whether it can break Raft's safety or linearizability, and not only progress or a limit.
+    pub harms_safety: bool,
     /// The words that are expected in the first line of a failure report, because they name the
     /// broken rule or the cause.
     pub caught_by: Vec<String>,
@@ -116,6 +121,11 @@ fn bug_from_entry(entry: Entry) -> Result<Bug> {
     {
         bail!("{id}: there is no property `{name}`");
     }
+    let harms_safety = match value("harm").as_str() {
+        "" => false,
+        "safety" => true,
+        other => bail!("{id}: `harm` can only be `safety`, not `{other}`"),
+    };
 
     let bug = Bug {
         kind: match word.as_str() {
@@ -126,6 +136,7 @@ fn bug_from_entry(entry: Entry) -> Result<Bug> {
         file: String::new(),
         believed: value("believed"),
         breaks: value("breaks"),
+        harms_safety,
         caught_by: split_list(&value("caught by"), '|'),
         tests: split_list(&value("tests"), ','),
         part: value("part"),
@@ -158,6 +169,7 @@ mod tests {
 bug a
  believed: x
  breaks: y: z
+ harm: safety
  caught by: one | two
  tests: raft, rsm
  file: f.rs
@@ -174,6 +186,7 @@ switch b
         let bugs = parse(text).unwrap();
         assert_eq!(bugs.len(), 2);
         assert_eq!((bugs[0].breaks.as_str(), bugs[0].caught_by.len()), ("y: z", 2));
+        assert!(bugs[0].harms_safety && !bugs[1].harms_safety);
         let olds: Vec<&str> = bugs[0].edits.iter().map(|edit| edit.old.as_str()).collect();
         assert_eq!(olds, ["old\ntext\n", "more\n"]);
     }
@@ -183,5 +196,7 @@ switch b
         assert!(parse("bug a\n").is_err(), "a bug without parts");
         let problem = format!("{:#}", parse("bug a\nwhat\n").unwrap_err());
         assert!(problem.contains("line 2"), "{problem}");
+        let problem = format!("{:#}", parse("bug a\n harm: saftey\n").unwrap_err());
+        assert!(problem.contains("not `saftey`"), "{problem}");
     }
 }

@@ -25,6 +25,10 @@ pub use suite::Suite;
 /// Each pass over the tests goes this many times as far in the seeds as the one before.
 const SEED_GROWTH: u64 = 3;
 
+/// Each seed up to this one must catch a bug that harms safety. A student's own code shifts every
+/// run, so a bug that only some seeds catch can pass under the default seed.
+pub const SAFETY_SEEDS: u64 = 10;
+
 /// A run that is silent for this long has failed.
 const HUNT_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -58,22 +62,8 @@ pub fn hunt(
     let mut pass = 1..2;
     while pass.start <= budget.seeds && !search.is_enough() {
         let seeds = (pass.start, pass.end.min(budget.seeds + 1));
-        for Round { tests, variables } in &rounds {
-            if tests.is_empty() || search.is_enough() {
-                continue;
-            }
-            let plan = Plan {
-                tests,
-                seeds,
-                jobs: budget.jobs,
-                patience: HUNT_TIMEOUT,
-                variables: variables.clone(),
-                ..Plan::default()
-            };
-            search.variables.clone_from(variables);
-            if drive(&plan, interrupts, &mut search)? == End::Interrupted {
-                return Ok(None);
-            }
+        if search.run_rounds(&rounds, seeds, budget.jobs, interrupts)? == End::Interrupted {
+            return Ok(None);
         }
         pass = pass.end..pass.end * SEED_GROWTH;
     }
@@ -81,7 +71,34 @@ pub fn hunt(
     let Search { caught, cpu_s, story, .. } = search;
     let accusation = story.and_then(|story| story.false_accusation(bug));
     let seeds = (pass.start - 1).min(budget.seeds);
-    Ok(Some(BugResult { bug: bug.clone(), caught, seeds, cpu_s, accusation }))
+    let missing_seeds = Vec::new();
+    Ok(Some(BugResult { bug: bug.clone(), caught, seeds, missing_seeds, cpu_s, accusation }))
+}
+
+/// The seeds up to [`SAFETY_SEEDS`] under which every test accepts the bug, however long the tests
+/// take. Under each seed, `likely_test` runs first. `None` if the user has interrupted.
+pub fn seeds_that_miss(
+    bug: &Bug,
+    switches: &[usize],
+    suite: &Suite,
+    likely_test: &str,
+    jobs: usize,
+    interrupts: &Interrupts,
+) -> Result<Option<Vec<u64>>> {
+    let mut rounds = suite.only(likely_test).rounds(bug, switches)?;
+    rounds.extend(suite.rounds(bug, switches)?);
+
+    let mut missing_seeds = Vec::new();
+    for seed in 1..=SAFETY_SEEDS {
+        let mut search = Search { max_cpu_s: f64::INFINITY, ..Search::default() };
+        if search.run_rounds(&rounds, (seed, seed + 1), jobs, interrupts)? == End::Interrupted {
+            return Ok(None);
+        }
+        if search.caught.is_none() {
+            missing_seeds.push(seed);
+        }
+    }
+    Ok(Some(missing_seeds))
 }
 
 /// Waits for a run that does not pass, or until the CPU time is used up.
@@ -102,6 +119,34 @@ struct Search {
 }
 
 impl Search {
+    /// Runs one round after the other under this half-open range of seeds, until the search ends.
+    fn run_rounds(
+        &mut self,
+        rounds: &[Round],
+        seeds: (u64, u64),
+        jobs: usize,
+        interrupts: &Interrupts,
+    ) -> Result<End> {
+        for Round { tests, variables } in rounds {
+            if tests.is_empty() || self.is_enough() {
+                continue;
+            }
+            let plan = Plan {
+                tests,
+                seeds,
+                jobs,
+                patience: HUNT_TIMEOUT,
+                variables: variables.clone(),
+                ..Plan::default()
+            };
+            self.variables.clone_from(variables);
+            if drive(&plan, interrupts, self)? == End::Interrupted {
+                return Ok(End::Interrupted);
+            }
+        }
+        Ok(End::Complete)
+    }
+
     /// Repeats a failing run, and takes the first line, the hints and the story from the report
     /// that a learner gets. They may name a cause that only the trace of a second run shows.
     fn read_full_report(&mut self, test: &Test, caught: &mut Caught) {

@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, bail};
 use lab::drive::Interrupts;
 use lab::options::jobs_or_cores;
 
-use super::hunt::{Budget, Suite, hunt};
+use super::hunt::{Budget, SAFETY_SEEDS, Suite, hunt, seeds_that_miss};
 use super::table::{self, BugResult};
 use super::{Bug, Gallery, Planted, Raft, SCORES, all_bugs, black_box, plant};
 
@@ -20,12 +20,19 @@ const README: &str = "maintenance/gallery/README.md";
 /// Hunts the selected bugs, and compares the results with `scores`, the text of score.tsv.
 ///
 /// Returns true if the tests pass without a bug, reject no harmless variant, miss no bug that they
-/// have caught before, and [accuse](super::accusations) no innocent component.
+/// have caught before, need no luck for a bug that harms safety, and [accuse](super::accusations)
+/// no innocent component.
 pub fn score_tests(root: &Path, args: &Gallery, scores: &str) -> Result<bool> {
     let interrupts = Interrupts::catch()?;
     let Findings { rows, problems } = hunt_in_both_rafts(root, args, scores, &interrupts)?;
 
     println!("\n{}", table::describe_totals(&rows));
+    let unsafe_bugs = rows.iter().filter(|row| row.bug.harms_safety).count();
+    let caught_by_luck = rows.iter().filter(|row| !row.missing_seeds.is_empty()).count();
+    println!(
+        "{caught_by_luck} of {unsafe_bugs} bugs that harm safety pass under one of the seeds 1 to \
+         {SAFETY_SEEDS}."
+    );
     if args.write {
         write_scores(root, &rows)?;
     }
@@ -99,7 +106,15 @@ impl Hunter<'_> {
                 switches.push(black_box(&planted.bugs)?);
             }
 
-            let Some(row) = self.hunt_with_retry(&planted.bugs[switch], &switches)? else { break };
+            let bug = &planted.bugs[switch];
+            let Some(mut row) = self.hunt_with_retry(bug, &switches)? else { break };
+            if bug.harms_safety {
+                let Hunter { suite, budget, interrupts, .. } = self;
+                let test = row.caught.as_ref().map_or("", |caught| &caught.test);
+                let seeds = seeds_that_miss(bug, &switches, suite, test, budget.jobs, interrupts)?;
+                let Some(seeds) = seeds else { break };
+                row.missing_seeds = seeds;
+            }
             println!("{}", row.terminal_line());
             rows.push(row);
         }

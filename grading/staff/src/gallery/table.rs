@@ -35,6 +35,8 @@ pub struct BugResult {
     pub caught: Option<Caught>,
     /// The last seed that was begun.
     pub seeds: u64,
+    /// Of the seeds that must all catch a bug that harms safety, those under which it passes.
+    pub missing_seeds: Vec<u64>,
     pub cpu_s: f64,
     /// The line of the failure report that blames code which the bug has not changed, if any.
     pub accusation: Option<String>,

@@ -70,7 +70,8 @@ pub fn merge_results(results: &[BugResult], old_scores: &str, all: &[Bug]) -> St
     lines.fold(format!("{COLUMNS}\n"), |text, line| text + line + "\n")
 }
 
-/// Harmless variants that were rejected, and missed bugs that the file lists as caught.
+/// Harmless variants that were rejected, missed bugs that the file lists as caught, and bugs that
+/// harm safety but pass under some seed.
 pub fn regressions(results: &[BugResult], old_scores: &str) -> Vec<String> {
     let was_caught = |id: &str| {
         let mut lines = old_scores.lines().map(ScoreLine::parse);
@@ -83,6 +84,10 @@ pub fn regressions(results: &[BugResult], old_scores: &str) -> Vec<String> {
         (Kind::Bug, None) if was_caught(&result.bug.id) => {
             Some(format!("{} was caught before, and is missed now", result.bug.id))
         }
+        _ if !result.missing_seeds.is_empty() => Some(format!(
+            "{} harms safety, but passes under the seeds {:?}: give it a staged test",
+            result.bug.id, result.missing_seeds
+        )),
         _ => None,
     };
     results.iter().filter_map(problem).collect()

@@ -18,7 +18,8 @@ fn bug(id: &str) -> Bug {
 }
 
 fn missed(id: &str) -> BugResult {
-    BugResult { bug: bug(id), caught: None, seeds: 9, cpu_s: 1.0, accusation: None }
+    let missing_seeds = Vec::new();
+    BugResult { bug: bug(id), caught: None, seeds: 9, missing_seeds, cpu_s: 1.0, accusation: None }
 }
 
 /// A bug that the test `t` has caught, with a hint that names the cause.
@@ -44,6 +45,15 @@ fn a_malformed_seed_or_a_repeated_line_hides_no_regression() {
         let found = regressions(&[missed("one")], before);
         assert_eq!(found, ["one was caught before, and is missed now"], "{before}");
     }
+}
+
+#[test]
+fn a_bug_that_only_some_seeds_catch_is_a_regression() {
+    let lucky = BugResult { missing_seeds: vec![4, 9], ..caught("one", 1, "the Rule") };
+    assert_eq!(
+        regressions(&[lucky], BEFORE),
+        ["one harms safety, but passes under the seeds [4, 9]: give it a staged test"]
+    );
 }
 
 /// A run on some of the bugs keeps the results of the others, and drops bugs that are gone.
