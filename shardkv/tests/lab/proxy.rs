@@ -77,6 +77,19 @@ struct State {
     gate: Gate,
     routing: Routing,
     recent: RecentCalls,
+    /// How many of the latest requests to groups have gone to the same server as the one before.
+    repeated_requests: usize,
+}
+
+impl State {
+    fn record_request(&mut self, server: ServerName, method: &'static str) {
+        if self.recent.last_server() == Some(server) {
+            self.repeated_requests += 1;
+        } else if server != STORE_SERVER {
+            self.repeated_requests = 0;
+        }
+        self.recent.record_request(server, method);
+    }
 }
 
 /// Decides which calls are held back, and keeps them.
@@ -181,9 +194,19 @@ impl Proxy {
         self.state.lock().recent
     }
 
+    /// Whether the caller has sent many requests in a row to one server of a group.
+    pub fn stays_with_one_server(&self) -> bool {
+        /// A caller that searches for a leader does not try one server this often.
+        const MANY_REQUESTS: usize = 10;
+
+        self.state.lock().repeated_requests >= MANY_REQUESTS
+    }
+
     /// Counts the caller's requests from zero, because one of its functions is being called.
     pub fn reset_request_counts(&self) {
-        self.state.lock().recent.counts = RequestCounts { since: run_time(), ..Default::default() };
+        let mut state = self.state.lock();
+        state.recent.counts = RequestCounts { since: run_time(), ..Default::default() };
+        state.repeated_requests = 0;
     }
 
     /// Whether the test lets calls through: the gate is open, and the client is connected.
@@ -355,7 +378,7 @@ impl Proxy {
     fn forward(&self, PendingCall { call, answer }: PendingCall) {
         let method = call.request.method;
         let server = self.state.lock().routing.destination(call.server);
-        self.state.lock().recent.record_request(server, method);
+        self.state.lock().record_request(server, method);
 
         let state = Arc::clone(&self.state);
         let record_and_answer = Answer::from_fn(move |outcome| {

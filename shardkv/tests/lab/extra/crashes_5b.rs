@@ -173,7 +173,7 @@ fn disturb_takeover(fixture: &MoveFixture, stop: Stop, fault: TakeoverFault) {
 // ---- a group goes down ----
 
 /// The group that the controller calls goes down, or loses its majority. The change must wait, and
-/// then complete. So must `init_controller`, if the old or the new owner is down when it takes over.
+/// then complete. So must `init_controller`, if the old or the new owner is down at its start.
 #[test]
 fn a_group_fails_at_each_step_5b() {
     lab_test!(long_test(), || {

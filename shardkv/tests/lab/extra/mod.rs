@@ -10,6 +10,7 @@ mod deposed_5a;
 mod leaving_5a;
 mod losses;
 mod marker;
+mod minority_5a;
 mod move_fixture;
 mod moves_5a;
 mod new_groups_5a;

@@ -56,7 +56,7 @@ impl OldRequests {
         self.moves.push(RecordedMove { config_num: fixture.config().num(), calls });
     }
 
-    /// Lists the requests of the last `count` moves, or a sample if there are many.
+    /// Lists the requests of the last `count` moves, the latest move first, or a sample of them.
     pub fn of_last_moves(&self, count: usize) -> Vec<Position> {
         let mut positions = Vec::new();
         for (moves_ago, recorded) in self.moves.iter().rev().take(count).enumerate() {

@@ -61,8 +61,9 @@ fn restart_before_old_requests(fixture: &MoveFixture) {
     old_requests.move_and_record(fixture);
     fixture.check_data();
 
+    // The oldest come first, because a newer one would remind a server of a forgotten number.
     restart_from_snapshots(fixture);
-    for request in old_requests.of_last_moves(MOVES) {
+    for request in old_requests.of_last_moves(MOVES).into_iter().rev() {
         old_requests.resend_after(fixture, request, "G1 and G2 had restarted");
         fixture.check_data();
     }

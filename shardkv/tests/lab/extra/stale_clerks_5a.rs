@@ -4,11 +4,12 @@
 //! return in time once the shard has moved, and the fixture checks their answers.
 
 use kvapi::Version;
+use shardkv::Change;
 use tester::lab_test;
 
 use super::move_fixture::{
-    MOVING_SHARD, MoveFixture, Outage, Running, Stragglers, connect_only_to, long_downtime,
-    long_test, main_key,
+    MOVING_SHARD, MoveFixture, Outage, REQUEST_TIME, Running, Stragglers, connect_only_to,
+    long_downtime, long_test, main_key,
 };
 
 /// The former owner stays in the configuration. It serves its other shards, is cut off from the
@@ -55,6 +56,30 @@ fn a_clerk_waits_for_a_late_move_5a() {
     });
 }
 
+/// A group refuses the clerks, because it has frozen the shard. They are then delayed until the
+/// shard is back in that group. Catches: a clerk that waits for a configuration with another owner.
+#[test]
+fn a_clerk_misses_two_moves_5a() {
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5A): a clerk misses two moves ...");
+        let (change, calls) = ask_for_frozen_shard(&fixture);
+        labrt::sleep(REQUEST_TIME);
+
+        calls.get.proxy.close();
+        calls.put.proxy.close();
+        change.proxy.open();
+        fixture.expect_done(change);
+        fixture.move_shard();
+
+        fixture.describe("the clerk asked during a move, and was delayed until the shard was back");
+        calls.get.proxy.open();
+        calls.put.proxy.open();
+        calls.finish(&fixture);
+        fixture.check_data();
+        fixture.finish();
+    });
+}
+
 fn wait_for_unreachable_owner(fixture: &MoveFixture) {
     let gid = fixture.owner_of(MOVING_SHARD);
     let stragglers = fixture.prepare_stragglers();
@@ -71,20 +96,20 @@ fn wait_for_unreachable_owner(fixture: &MoveFixture) {
 }
 
 fn wait_for_frozen_shard(fixture: &MoveFixture) {
-    let stop = fixture.find_stop_after_freeze();
-    let stragglers = fixture.prepare_stragglers();
-    let change = fixture.stop_move_at(stop);
-    fixture.describe(format!(
-        "the clerk asks while the controller is stopped {} for {:?}",
-        change.describe_stop(),
-        long_downtime()
-    ));
-
-    let calls = Calls::start(fixture, stragglers);
+    let (change, calls) = ask_for_frozen_shard(fixture);
+    fixture.describe(format!("the clerk asks during a move that takes {:?}", long_downtime()));
     labrt::sleep(long_downtime());
     change.proxy.open();
     fixture.expect_done(change);
     calls.finish(fixture);
+}
+
+/// Stops a move when the shard is frozen, and lets the stragglers ask for it.
+fn ask_for_frozen_shard(fixture: &MoveFixture) -> (Running<Change>, Calls) {
+    let stop = fixture.find_stop_after_freeze();
+    let stragglers = fixture.prepare_stragglers();
+    let change = fixture.stop_move_at(stop);
+    (change, Calls::start(fixture, stragglers))
 }
 
 /// Moves the shard and writes to it. Returns its former owner, and clerks that know only that one.

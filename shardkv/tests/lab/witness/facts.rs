@@ -54,6 +54,8 @@ pub struct Proposal {
     /// The number of the controller's client.
     pub client: u64,
     pub proposed_at: Duration,
+    /// When the store next accepted a Put. The change cannot have been recorded earlier.
+    pub first_put_at: Option<Duration>,
 }
 
 /// A configuration that is or has been current.

@@ -184,14 +184,22 @@ impl StuckCall<'_> {
                  may have crashed, or repeat a Put that can no longer succeed?",
             )
         } else {
-            None
+            self.hint_for_one_server()
         }
+    }
+
+    /// A hint for a caller that gets no answer, if it keeps asking the same server.
+    fn hint_for_one_server(&self) -> Option<&'static str> {
+        (self.traffic.reply.is_none() && self.proxy.stays_with_one_server()).then_some(
+            "its latest requests all went to that server: does it try the other servers of the \
+             group, after silence as well as after ErrWrongLeader?",
+        )
     }
 
     fn hint_for_overtaken_controller(&self) -> &'static str {
         if self.traffic.store_replied_at.is_some_and(is_recent) {
-            "the controller keeps reading the store: does it stop once the current number has \
-             reached that of its change?"
+            "the controller keeps calling the store: does it stop once the current number has \
+             reached that of its change, even if its own Put was rejected?"
         } else {
             "does the controller read the store again when a group is silent, has no leader, or \
              rejects a request?"

@@ -35,8 +35,11 @@ const MOVE_OR_SNAPSHOT_HINT: &str = "did the move bring all keys, and does a sna
 const THAWED_HINT: &str = "the old owner restarted from a snapshot during the move, and then \
     accepted a Put: is a frozen shard still frozen after `restore`, and does `do_op` reject \
     its Puts?";
-const MISSING_KEY_HINT: &str = "the key has not reached the new owner: does a repeated FreezeShard \
-    still return all the data, and is the old copy deleted only after the install?";
+const MISSING_KEY_HINT: &str = "the key has not reached the new owner: does FreezeShard take its \
+    data from `do_op`, does a repeated one still return all of it, and is the old copy deleted \
+    only after the install?";
+const SKIPPED_MOVE_HINT: &str = "the key has not reached the new owner: can a controller seek the \
+    shard in a group that had it two configurations ago, or install it without the frozen data?";
 const LOCAL_READ_HINT: &str =
     "does each Get go through the log, and read the state only when its entry is applied?";
 const REINSTALL_HINT: &str = "can a repeated InstallShard overwrite later writes? Does the group \
@@ -148,6 +151,14 @@ impl<'a> Contradiction<'a> {
         self.departure.is_some() || (old_owner_answered_last && self.misses_write_of_owner())
     }
 
+    /// Whether the later answer came from the old owner after the move, to a call from before it.
+    fn has_old_owner_answered_late(&self) -> bool {
+        let gid = self.facts.answering_group(self.later);
+        self.moves.last().is_some_and(|last_move| {
+            Some(last_move.from) == gid && self.facts.is_published(last_move.num)
+        })
+    }
+
     /// Whether the old owner has accepted the lost Put after the move had begun.
     fn has_lost_overlapping_put(&self) -> bool {
         let began_at = self.moves.first().and_then(|first| self.facts.first_proposed_at(first.num));
@@ -194,9 +205,11 @@ impl<'a> Contradiction<'a> {
         } else if self.restart.is_some() {
             Some(MOVE_OR_SNAPSHOT_HINT)
         } else if self.spans_a_move() && self.later.content.version == 0 {
-            Some(MISSING_KEY_HINT)
+            Some(if self.moves.len() > 1 { SKIPPED_MOVE_HINT } else { MISSING_KEY_HINT })
         } else if self.is_within_one_group() {
             self.hint_within_one_group()
+        } else if self.has_old_owner_answered_late() {
+            Some(FORMER_OWNER_HINT)
         } else {
             None
         }

@@ -18,8 +18,8 @@ const OVERWRITE_HINT: &str = "a configuration was overwritten: does the Put that
 const RIVAL_HINT: &str = "two changes wanted this number: does a controller go on, or return Done, \
     only if the store has its whole configuration, also after ErrMaybe? Can the record of the \
     winner be overwritten or cleared?";
-const UNPUBLISHED_HINT: &str = "the change was not published: can the controller give up on a call, \
-    take a rejected step for the end of the change, or overlook that its last Put has failed?";
+const UNPUBLISHED_HINT: &str = "the change was not published: can the controller give up on a \
+    call, take a rejected step for the end of the change, or overlook that its last Put failed?";
 
 /// Checks the number that a query has just returned against `num_before`, the highest one that was
 /// known when the query began.
@@ -131,13 +131,14 @@ pub fn explain_superseded(facts: &Facts) -> Finding {
     facts.with_finished_call(finding).race_at(STORE_SERVER).not_safety()
 }
 
-/// The last takeover, if a change to configuration `num` had begun before it, and was still not
-/// complete after it.
+/// The last takeover, if a change to configuration `num` may have been recorded before it, and was
+/// still not complete after it.
 fn find_takeover_without_effect(facts: &Facts, num: u64) -> Option<&FinishedCall> {
     let takeover = facts.last_takeover.as_ref()?;
-    let had_begun = facts.first_proposed_at(num)? <= takeover.call.called_at;
+    let first_put_at = facts.proposals.get(&num)?.first()?.first_put_at?;
+    let may_be_recorded = first_put_at <= takeover.call.called_at;
     let was_complete = facts.published_at(num).is_some_and(|time| time <= takeover.returned_at);
-    (had_begun && !was_complete).then_some(takeover)
+    (may_be_recorded && !was_complete).then_some(takeover)
 }
 
 /// Adds the beginning of the change that has got the number `num`.

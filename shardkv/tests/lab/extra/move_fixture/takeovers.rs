@@ -23,8 +23,8 @@ impl BegunChange {
 }
 
 impl MoveFixture {
-    /// Makes a new controller, and returns it once its `init_controller` has returned. No earlier
-    /// controller may begin a change afterwards, because a solution may have deposed it for good.
+    /// Makes a new controller, and returns it once its `init_controller` has returned. A solution
+    /// may depose the earlier controllers for good, so their further changes need not succeed.
     pub fn take_over(&self) -> Controller {
         let controller = self.make_controller();
         self.wait_for(self.start_takeover(&controller));
@@ -89,8 +89,8 @@ impl MoveFixture {
             config.num()
         );
         let finding = self.witness.finding_of_test(TAKEOVER_RULE, observed).not_safety().hint(
-            "does init_controller carry out and publish every recorded change, whatever the groups \
-             have seen of it? Can a Put of another controller overwrite or clear the record?",
+            "does init_controller carry out and publish every recorded change, whatever other \
+             controllers have done about it? Can a late Put overwrite or clear the record?",
         );
         Findings::of_run().fail(finding.race_at(STORE_SERVER));
     }

@@ -11,6 +11,9 @@
 //! The fixture checks all results. Each scenario ends by reading the data, also through
 //! clerks that still call an earlier owner and must not be served by it.
 
+use kvapi::Get;
+use labrpc::Method as _;
+
 use super::CHANGE_TIME;
 use super::change_kind::ChangeKind::{self, Backward, Forward, Idle, Swap};
 use crate::extra::move_fixture::{
@@ -31,7 +34,7 @@ pub struct Overtaking {
 }
 
 /// The function of a controller.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub enum StoppedIn {
     ChangeConfigTo,
     InitController,
@@ -61,14 +64,14 @@ pub fn plan_overtakings(fixture: &MoveFixture, stopped_in: StoppedIn) -> Vec<Ove
     for rival in [no_change, one_change, two_changes, crash_at_once] {
         cases.extend(list_outcomes(Forward, stopped_in, &move_stops, rival));
     }
-    if let StoppedIn::ChangeConfigTo = stopped_in {
+    if stopped_in == StoppedIn::ChangeConfigTo {
         let idle_stops = find_stops(fixture, Idle, stopped_in);
         for rival in [two_changes, crash_at_once] {
             cases.extend(list_outcomes(Idle, stopped_in, &idle_stops, rival));
         }
     }
 
-    // A later crash of the rival leaves the store in the same state, and only the groups in another.
+    // If the rival crashes later, only the groups are in another state, so no call is lost here.
     let mut later_crashes = Vec::new();
     for &crash in move_stops.iter().filter(|stop| !stop.is_at_store()).skip(1) {
         let rival = Rival::CrashesInChange(crash);
@@ -99,6 +102,9 @@ pub fn plan_shared_changes(fixture: &MoveFixture) -> Vec<Overtaking> {
         }
         for &stop in stops {
             cases.push(case(stop, crashes[labrt::random_range(0..crashes.len())]));
+            if stop.is_at_store() {
+                cases.push(case(stop, Stop::FIRST_AT_GROUPS));
+            }
         }
     }
     cases
@@ -189,7 +195,9 @@ fn overtake<T>(fixture: &MoveFixture, case: Overtaking, first: Running<T>, chang
         Rival::CrashesInChange(crash) => {
             let rival = fixture.take_over_from(change);
             let is_overtaken = fixture.config() == change.config;
-            let next_config = Backward.next_config(fixture);
+
+            // The shard goes to the group that has no part in the first controller's change.
+            let next_config = if is_overtaken { Forward } else { Backward }.next_config(fixture);
             let crashed = fixture.stop_change_at(crash, &rival, &next_config);
             let next_change = BegunChange::new(&crashed, &next_config);
 
@@ -212,11 +220,25 @@ fn overtake<T>(fixture: &MoveFixture, case: Overtaking, first: Running<T>, chang
                  {}",
                 crashed.describe_stop()
             ));
+            let must_finish = case.stopped_in == StoppedIn::InitController && !has_written(&first);
             first.proxy.open();
+            if must_finish {
+                fixture.wait_for_return(&first);
+                fixture.check_is_finished(change);
+            }
             recover(fixture, first, change);
             resume(fixture, crashed);
         }
     }
+}
+
+/// Whether a controller has written to the store before its stop. A solution may let each takeover
+/// claim the change there, and give way to any later claim. But a controller that has made no claim
+/// yet is itself the later one, and must not leave the change to a rival that may have crashed.
+fn has_written<T>(stopped: &Running<T>) -> bool {
+    let mut calls = stopped.proxy.counted_calls();
+    calls.pop(); // the held one
+    calls.iter().any(|call| call.is_to_store() && call.request.method != Get::METHOD)
 }
 
 /// Lets the rival make its changes. The outdated requests of `first` must then have no effect.

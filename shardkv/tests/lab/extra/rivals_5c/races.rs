@@ -10,7 +10,7 @@ use shardkv::ShardConfig;
 
 use super::CHANGE_TIME;
 use super::change_kind::ChangeKind::{self, Backward, Forward, Idle, Random, ToggleMember};
-use crate::extra::move_fixture::{MoveFixture, Stop, sample};
+use crate::extra::move_fixture::{MOVING_SHARD, MoveFixture, Stop, main_key, sample};
 use crate::proxy::Call;
 
 /// Two changes that are computed from the same configuration.
@@ -60,7 +60,7 @@ pub fn run_race(fixture: &MoveFixture, race: &Race) {
     let old_config = fixture.config();
     let first_config = race.first.next_config(fixture);
     let second_config = race.second.next_config(fixture);
-    let stragglers = fixture.prepare_stragglers();
+    let reader = fixture.make_informed_clerk();
 
     // The first controller gets as far as its stop.
     let first = fixture.stop_change_at(race.stop, &first_controller, &first_config);
@@ -88,7 +88,8 @@ pub fn run_race(fixture: &MoveFixture, race: &Race) {
     let _ = fixture.wait_for(first);
     let _ = fixture.wait_for(second);
     check_one_is_current(fixture, &first_config, &second_config);
-    fixture.check_data_and_stragglers(stragglers);
+    fixture.check_data();
+    fixture.read(&reader, &main_key(MOVING_SHARD));
 }
 
 fn describe_moves(old: &ShardConfig, new: &ShardConfig) -> &'static str {

@@ -90,7 +90,15 @@ impl StuckCall<'_> {
             Diagnosis { rule: "a reachable owner serves its shard", evidence, hint }
         } else {
             // Without a rejection, the fault may as well be the clerk's.
-            Diagnosis { rule: "a call for a reachable owner returns", evidence, hint: None }
+            let has_stopped_asking =
+                self.traffic.request.is_some_and(|last| !is_recent(last.sent_at))
+                    && self.traffic.store_replied_at.is_some_and(is_recent);
+            let hint = if has_stopped_asking {
+                Some("does the clerk ask a group again that has refused it? A shard may return")
+            } else {
+                self.hint_for_one_server()
+            };
+            Diagnosis { rule: "a call for a reachable owner returns", evidence, hint }
         }
     }
 
@@ -214,7 +222,8 @@ impl OwnerHistory {
              it publishes, and does the group keep a separate number for each?"
         } else if self.has_moved {
             "was the shard never installed before its configuration was published, or was it \
-             frozen, deleted or forgotten in a restart afterwards?"
+             frozen, deleted or forgotten in a restart afterwards? Or does a server that is behind \
+             answer ErrWrongGroup without `submit`?"
         } else {
             "the shard has never moved: does group 1 begin with all shards?"
         }
