@@ -97,8 +97,8 @@ impl kvapi::Clerk for CheckedClerk {
     ) -> Result<(), Error> {
         self.recorder.begin("Put", key, deadline);
         let result = self.clerk.put_until(deadline, key, value, version);
-        let args = PutArgs { key: key.to_owned(), value: value.to_owned(), version };
-        self.check(result.err(), Some(args));
+        let put = PutArgs { key: key.into(), value: value.into(), version };
+        self.check(result.err(), Some(put));
         result
     }
 }
@@ -319,10 +319,17 @@ fn short_wait(call: &Call, knows_leader: bool) -> Option<Finding> {
 
 /// The finding for a call that has had no request in flight for too long.
 fn long_pause(call: &Call) -> Option<Finding> {
+    // Some clerks never learn that a request has failed, and wait for its reply until their own
+    // timeout. That is no pause. The others show themselves by going on at the moment of a failure.
+    let is_lost = |attempt: &Attempt| attempt.reply == Some(Reply::Lost);
+    let reacts = |pair: &[Attempt]| is_lost(&pair[0]) && pair[0].ended_at == Some(pair[1].sent_at);
+    let notices_losses = call.attempts.windows(2).any(reacts);
+
     let mut idle_since = call.began_at;
     for (requests, attempt) in call.attempts.iter().enumerate() {
         let pause = attempt.sent_at.saturating_sub(idle_since);
-        if pause > MAX_PAUSE + STALL_TIME && !call.has_met_busy_server() {
+        let may_have_waited = !notices_losses && call.attempts[..requests].iter().any(is_lost);
+        if pause > MAX_PAUSE + STALL_TIME && !may_have_waited && !call.has_met_busy_server() {
             let observed = format!(
                 "{} sends nothing for {} ms, after {requests} requests",
                 call.text,

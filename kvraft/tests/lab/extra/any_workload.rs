@@ -32,7 +32,7 @@ pub struct Latencies {
 }
 
 impl Latencies {
-    /// The guides allow this much for both round trips together.
+    /// The guide of lab 4 allows this much for both round trips together.
     const MAX_MS: u64 = 100;
 
     pub const NONE: Latencies = Latencies { between_servers_ms: 0, from_clerks_ms: 0 };
@@ -40,9 +40,12 @@ impl Latencies {
         Latencies { between_servers_ms: Latencies::MAX_MS, from_clerks_ms: 0 };
 
     pub fn random() -> Latencies {
+        Latencies::random_up_to(Latencies::MAX_MS)
+    }
+
+    pub fn random_up_to(max_ms: u64) -> Latencies {
         // Half of the groups are close together, because only they can be very busy.
-        let total_ms = labrt::random_range(0..=2 * Latencies::MAX_MS);
-        let total_ms = total_ms.saturating_sub(Latencies::MAX_MS);
+        let total_ms = labrt::random_range(0..=2 * max_ms).saturating_sub(max_ms);
         let between_servers_ms = labrt::random_range(0..=total_ms);
         Latencies { between_servers_ms, from_clerks_ms: total_ms - between_servers_ms }
     }

@@ -73,7 +73,8 @@ impl Fixture {
             Err(error) => {
                 let waited = run_time() - called_at;
                 self.check_error(server, number, error, before, current_state);
-                if before.is_leader() && waited < PROMPT_EXECUTION {
+                // The check takes locks, which would change the runs of the course's tests.
+                if self.conditions.strict && before.is_leader() && waited < PROMPT_EXECUTION {
                     self.check_early_error(server, number, error, || current_state() == before);
                 }
             }

@@ -18,12 +18,16 @@ use crate::extra::without_faults::{Access, Client, Round};
 use crate::harness::call_record::Penalty;
 use crate::harness::{MAX_RAFT_STATE, Servers};
 
+/// Both round trips of a request together. The guide only advises a clerk to wait long for a reply,
+/// so one that gives up after 100 ms must get its answers.
+const MAX_LATENCY_MS: u64 = 30;
+
 /// Lets up to twenty clerks write arbitrary text during random outages, and checks their history.
 fn any_workload(title: &str, max_raft_state: Option<usize>) {
     Penalty::FailureAtEnd.enforce();
     let (harness, replicas) = random_servers(max_raft_state).set_up();
     harness.cluster().begin(title);
-    Latencies::random().apply(harness.cluster(), LinkFaults::default());
+    Latencies::random_up_to(MAX_LATENCY_MS).apply(harness.cluster(), LinkFaults::default());
 
     let workload = AnyWorkload::append(&harness, labrt::random_range(1..=20));
     cause_random_outages(harness.cluster(), &replicas);
@@ -69,15 +73,17 @@ fn append_client(harness: &AppendHarness) -> Client {
     })
 }
 
-/// Rounds of calls with other latencies, clerks and requests each. Catches: a handler that lets
-/// only one request wait for a commit at a time, so that retries arrive faster than it answers.
+/// Rounds of calls with other latencies, clerks and requests each. This test belongs to no part,
+/// because a commit can take 100 ms here, and the lab only advises a clerk to wait that long.
+/// Catches: a handler that lets only one request wait for a commit at a time, so that retries
+/// arrive faster than it answers.
 #[test]
-fn any_workload_without_faults_kv3a() {
+fn appends_keep_up_on_slow_links() {
     lab_test!(TestOptions::default().without_pauses(), || {
         tester::require_simulator("measure short times");
         Penalty::FailureAtEnd.enforce();
         let (harness, replicas) = Servers::new(labrt::random_range(3..=7)).set_up();
-        harness.cluster().begin("Test: any workload without faults (3A)");
+        harness.cluster().begin("Test: appends on slow links, without faults");
         let raft_states = || replicas.rafts().values().map(|raft| raft.state()).collect();
 
         harness.get(&harness.make_clerk(), "k"); // waits for a leader
