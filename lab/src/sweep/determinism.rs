@@ -10,7 +10,7 @@ use anyhow::{Result, bail};
 use runner::Backend;
 use runner::protocol::RunRecord;
 
-use crate::binaries::{Build, Test};
+use crate::binaries::{Build, Test, profile_for};
 use crate::drive::{End, Interrupts, Listener, Outcome, Plan, drive};
 use crate::options::{check_seeds, command, typed};
 use crate::progress::Progress;
@@ -27,7 +27,11 @@ pub struct Checked {
 /// profile.
 pub fn determinism(args: &Sweep, other_profile: Option<&str>) -> Result<Checked> {
     check_seeds("first", args.first, args.seeds)?;
-    let build = args.choice.build_for_seeds(args.seeds)?;
+    // Users choose the other profile to differ from this one, so that must not depend on the lab.
+    let build = match other_profile {
+        Some(_) => args.choice.build(profile_for(args.seeds))?,
+        None => args.choice.build_for_seeds(args.seeds)?,
+    };
     let filter = args.choice.test.as_deref();
     reject_sweep_only_options(args)?;
 

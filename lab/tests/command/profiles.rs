@@ -93,6 +93,12 @@ fn lab_3_keeps_the_quick_build_for_longer() {
     }
 }
 
+#[test]
+fn a_comparison_with_the_quick_build_still_has_two_profiles() {
+    let comparison = ["determinism", "3b", "--seeds", "100", "--other-profile", "test"];
+    assert_eq!(profile_of(&comparison), "dev");
+}
+
 /// On a shared disk without locks, slices that compiled would damage each other's files.
 #[test]
 fn slices_find_the_build_of_a_sweep_of_one_seed() {
