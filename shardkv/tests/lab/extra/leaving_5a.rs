@@ -8,7 +8,9 @@ use std::time::Duration;
 use shardkv::{ConfigNum, Gid, ShardId};
 use tester::{Finding, Findings, ServerName, lab_test, run_time};
 
+use super::losses::lose_each_call;
 use super::marker::{DELETION_RULE, MARKER_BYTES, all_contain};
+use super::move_fixture::{Loss, long_test};
 use crate::dataset::{Dataset, KEYS};
 use crate::harness::{FIRST_GID, Fixture};
 use crate::witness::DELETION_HINT;
@@ -30,6 +32,15 @@ fn a_group_that_leaves_deletes_its_shards_5a() {
         let _ = fixture.controller.leave(FIRST_GID);
         check_moved_data_is_deleted(&fixture, &markers, gid, "G1's leave");
         fixture.finish();
+    });
+}
+
+/// Each request of `init_config` and of three kinds of changes is lost. Catches: a controller that
+/// treats the delete as optional, in all groups or in one that leaves, and does not repeat it.
+#[test]
+fn a_lost_request_leaves_no_copy_behind_5a() {
+    lab_test!(long_test(), || {
+        lose_each_call("Test (5A): a controller loses each request ...", Loss::Request);
     });
 }
 

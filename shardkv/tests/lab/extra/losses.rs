@@ -22,24 +22,6 @@ use crate::witness::DELETION_HINT;
 /// The group that leaves and joins again. Its one shard goes to group 1 meanwhile.
 const LEAVING_GID: u64 = 3;
 
-/// Each request of `init_config` and of three kinds of changes is lost. Catches: a controller that
-/// treats the delete as optional, in all groups or in one that leaves, and does not repeat it.
-#[test]
-fn a_lost_request_leaves_no_copy_behind_5a() {
-    lab_test!(long_test(), || {
-        lose_each_call("Test (5A): a controller loses each request ...", Loss::Request);
-    });
-}
-
-/// The same calls are executed, and their replies are lost. Catches: a repeated install that undoes
-/// a write, and a controller that skips the rest of its work after `ErrMaybe` from the store.
-#[test]
-fn a_controller_loses_each_reply_5a() {
-    lab_test!(long_test(), || {
-        lose_each_call("Test (5A): a controller loses each reply ...", Loss::Reply);
-    });
-}
-
 /// At each of its calls to the store, the controller is cut off from the store for a long time.
 /// Nobody takes over. Catches: a controller that gives up on such a call, or takes its timeout for
 /// an answer.
@@ -57,7 +39,8 @@ fn a_controller_waits_for_the_store_5c() {
     });
 }
 
-fn lose_each_call(title: &str, loss: Loss) {
+/// The body of two tests in `leaving_5a` and `moves_5a`, where grade files may name them.
+pub fn lose_each_call(title: &str, loss: Loss) {
     let fixture = MoveFixture::with_losses_at_start(title, loss);
     lose_calls_of_swaps(&fixture, loss);
 
@@ -188,10 +171,12 @@ impl<'a> DisturbedChange<'a> {
         self.running.proxy.open();
         self.fixture.expect_done(self.running);
 
+        // After a lost read, a copy that stays has nothing to do with the loss.
+        let has_lost_write = self.stop.is_at_store() && !self.stop.only_reads();
         let fault = InjectedFault {
             description: format!("the test has stopped the controller {}", self.place),
             injected_at: self.stopped_at,
-            hint: if self.stop.is_at_store() { STORE_HINT } else { DELETION_HINT },
+            hint: if has_lost_write { STORE_HINT } else { DELETION_HINT },
         };
         self.markers.check_deleted(self.fixture, &fault);
     }

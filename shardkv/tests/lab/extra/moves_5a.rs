@@ -15,6 +15,7 @@ use std::time::Duration;
 use labrpc::LinkFaults;
 use tester::{Group, lab_test};
 
+use super::losses::lose_each_call;
 use super::move_fixture::{
     BOTH_OWNERS, Loss, MOVING_SHARD, MoveFixture, Owner, Stop, Stragglers, any_call, long_test,
 };
@@ -48,6 +49,16 @@ fn writes_at_each_step_of_a_move_5a() {
             write_around_call(&fixture, stop, Arrival::BeforePuts);
         }
         fixture.finish();
+    });
+}
+
+/// Each call of `init_config` and of three kinds of changes is executed, and its reply is lost.
+/// Catches: a repeated install that undoes a write, and a controller that skips the rest of its work
+/// after `ErrMaybe` from the store.
+#[test]
+fn a_controller_loses_each_reply_5a() {
+    lab_test!(long_test(), || {
+        lose_each_call("Test (5A): a controller loses each reply ...", Loss::Reply);
     });
 }
 

@@ -48,7 +48,16 @@ enum Rival {
     /// It takes over, and crashes at this call of its own change.
     CrashesInChange(Stop),
     /// It crashes at this call of its `init_controller`.
-    CrashesInTakeover(Stop),
+    CrashesInTakeover(Stop, Duty),
+}
+
+/// Who must finish a change after a rival has crashed in it.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Duty {
+    /// The next controller that takes over, as the guide requires.
+    NextTakeover,
+    /// Also an `init_controller` that was already running.
+    RunningTakeover,
 }
 
 // ---- the cases ----
@@ -85,7 +94,7 @@ pub fn plan_overtakings(fixture: &MoveFixture, stopped_in: StoppedIn) -> Vec<Ove
 
 /// Lists the cases in which the rival does only a part of the first controller's change, which
 /// moves two shards. Each call of either controller occurs, and the seed chooses further pairs.
-pub fn plan_shared_changes(fixture: &MoveFixture) -> Vec<Overtaking> {
+pub fn plan_shared_changes(fixture: &MoveFixture, duty: Duty) -> Vec<Overtaking> {
     let change_stops = find_stops(fixture, Swap, StoppedIn::ChangeConfigTo);
     let crashes = find_stops(fixture, Swap, StoppedIn::InitController);
 
@@ -94,7 +103,7 @@ pub fn plan_shared_changes(fixture: &MoveFixture) -> Vec<Overtaking> {
         [(StoppedIn::ChangeConfigTo, &change_stops), (StoppedIn::InitController, &crashes)]
     {
         let case = |stop, crash| {
-            let rival = Rival::CrashesInTakeover(crash);
+            let rival = Rival::CrashesInTakeover(crash, duty);
             Overtaking { kind: Swap, stopped_in, stop, loss: None, rival }
         };
         for &crash in &crashes {
@@ -106,6 +115,9 @@ pub fn plan_shared_changes(fixture: &MoveFixture) -> Vec<Overtaking> {
                 cases.push(case(stop, Stop::FIRST_AT_GROUPS));
             }
         }
+    }
+    if duty == Duty::RunningTakeover {
+        cases.retain(|case| case.stopped_in == StoppedIn::InitController);
     }
     cases
 }
@@ -213,14 +225,14 @@ fn overtake<T>(fixture: &MoveFixture, case: Overtaking, first: Running<T>, chang
             recover(fixture, first, &next_change);
             resume(fixture, crashed);
         }
-        Rival::CrashesInTakeover(crash) => {
+        Rival::CrashesInTakeover(crash, duty) => {
             let crashed = fixture.stop_takeover_at(crash);
             fixture.describe(format!(
                 "{stopped}, and continued after another controller had crashed in init_controller, \
                  {}",
                 crashed.describe_stop()
             ));
-            let must_finish = case.stopped_in == StoppedIn::InitController && !has_written(&first);
+            let must_finish = duty == Duty::RunningTakeover && !has_written(&first);
             first.proxy.open();
             if must_finish {
                 fixture.wait_for_return(&first);
