@@ -148,7 +148,7 @@ mod tests {
         count
     }
 
-    /// docs/servers/repair.md states the reads of a day, and how long damage can stay unnoticed.
+    /// The manual states the reads of a day, and how long damage can stay unnoticed.
     #[test]
     fn passes_rest_in_proportion_to_their_size() {
         assert_eq!(passes_in_a_day(100_000), 17_280, "one every 5 s");

@@ -53,8 +53,8 @@ fn writes_at_each_step_of_a_move_5a() {
 }
 
 /// Each call of `init_config` and of three kinds of changes is executed, and its reply is lost.
-/// Catches: a repeated install that undoes a write, and a controller that skips the rest of its work
-/// after `ErrMaybe` from the store.
+/// Catches: a repeated install that undoes a write, and a controller that skips the rest of its
+/// work after `ErrMaybe` from the store.
 #[test]
 fn a_controller_loses_each_reply_5a() {
     lab_test!(long_test(), || {

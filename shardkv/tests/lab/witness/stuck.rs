@@ -175,8 +175,8 @@ impl StuckCall<'_> {
         let calls_groups = self.traffic.request.is_some_and(|request| is_recent(request.sent_at));
         if self.traffic.reply.is_some() {
             Some(
-                "a group keeps replying: with ErrWrongLeader, or what does it answer if this step or \
-                 a later one of the same move has been made already? What does the controller do?",
+                "a group keeps replying: what does the controller do after ErrWrongLeader, and if \
+                 this step or a later one of the same move has been made already?",
             )
         } else if !calls_groups && self.traffic.store_replied_at.is_some_and(is_recent) {
             Some(
