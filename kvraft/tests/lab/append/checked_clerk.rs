@@ -66,8 +66,9 @@ impl kvapi::append::Clerk for CheckedClerk {
 }
 
 /// The finding for a call that has just returned, if it has stayed with one server for too long.
-/// To ask a silent server again is still to wait for it. The first request counts by itself, because
-/// a clerk may ask the last leader out of turn, and then begin a round with the same server.
+/// To ask a silent server again is still to wait for it. The first request counts by itself,
+/// because a clerk may ask the last leader out of turn, and then begin a round with the same
+/// server.
 fn long_wait(call: &Call) -> Option<Finding> {
     let mut first_of_stay = 0;
     for (position, attempt) in call.attempts.iter().enumerate() {
