@@ -231,7 +231,8 @@ fn a_server_that_is_down_costs_heartbeats_only_3b() {
         let limit = 2 * healthy_limit;
         assert!(
             rpcs <= limit,
-            "too many RPCs ({rpcs}) in two idle seconds while a server is down, at most {limit}"
+            "too many RPCs ({rpcs}) in two idle seconds while a server is down, at most \
+             {limit}\nhint: is a failed call repeated, although the next heartbeat makes a new one?"
         );
         fixture.finish();
     });

@@ -358,8 +358,8 @@ fn diagnose_uncommitted(n: usize, connected: usize, copies: usize) -> Diagnosis 
     } else if copies >= majority {
         Diagnosis::new(
             format!("though {copies} of {n} servers have saved the command"),
-            "does the leader send its last entry too, advance matchIndex and commitIndex, and wake \
-             the task that applies (Figure 2, Leaders)?",
+            "does the leader send its last entry too, advance matchIndex and commitIndex even if \
+             a reply is slow, and wake the task that applies (Figure 2, Leaders)?",
         )
     } else if copies > 0 {
         Diagnosis::without_hint(format!(

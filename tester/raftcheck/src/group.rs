@@ -133,15 +133,22 @@ impl Group {
         let Err(mut breach) = self.record_leader(server, term) else { return Ok(()) };
 
         breach.detail = format!("reports that it leads T{term}, so {}", breach.detail);
+        if breach.has_hint() {
+            return Err(breach);
+        }
+
         // A deposed leader may pair its old role with its new term when it is asked for them.
         if let Some((previous_term, &previous_leader)) = self.leaders.range(..term).next_back()
             && previous_leader == server
-            && !breach.has_hint()
         {
             breach.detail += &format!(
                 "\nhint: it has led T{previous_term}; does it report that role with its present \
                  term? If not, a server has voted twice, or a vote was miscounted"
             );
+        } else {
+            breach.detail += "\nhint: has a server voted twice, or was a vote miscounted? Only a \
+                              higher term clears a vote, and a candidate counts each voter of its \
+                              current election once (§5.2)";
         }
         Err(breach)
     }
@@ -260,16 +267,17 @@ mod tests {
     }
 
     #[test]
-    fn a_second_leader_by_report_gets_a_hint_only_if_it_was_the_leader_before() {
-        let hinted = |server| {
+    fn the_hint_for_a_second_leader_by_report_depends_on_whether_it_was_the_leader_before() {
+        let report = |server| {
             let mut group = Group::new("group 0".to_owned(), 3);
             group.record_claim_to_lead(2, 1).expect("the only leader");
             group.record_claim_to_lead(0, 2).expect("the only leader");
             let detail = group.record_claim_to_lead(server, 2).expect_err("a second leader").detail;
             assert!(detail.starts_with("reports that it leads T2, so "), "{detail}");
-            detail.contains("\nhint: it has led T1;")
+            detail
         };
-        assert_eq!([1, 2].map(hinted), [false, true]);
+        assert!(report(1).contains("\nhint: has a server voted twice"), "{}", report(1));
+        assert!(report(2).contains("\nhint: it has led T1;"), "{}", report(2));
     }
 
     /// A server joins in term 1, and the leader of term 2 starts its recovery over.

@@ -72,9 +72,14 @@ fn entry_at(state: &impl RaftState, index: u64) -> Option<Entry> {
     Some(Entry { term: state.term_at(index)?, command: state.command_at(index)? })
 }
 
+/// The server has not restarted in between, so its disk cannot be the cause.
 #[cold]
 fn term_decreased(from: u64, to: u64) -> Checked {
-    breach("monotonic state", format!("term went from T{from} to T{to}"))
+    let detail = format!(
+        "term went from T{from} to T{to}\nhint: is the term of a late request or reply adopted, \
+         although it is below the server's current term (Figure 2, All Servers)?"
+    );
+    breach("monotonic state", detail)
 }
 
 /// The steps of a server that shows its state.

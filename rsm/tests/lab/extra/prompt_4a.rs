@@ -147,6 +147,7 @@ impl WaitingCallers {
                 )
                 .step(event_at, nodes, event)
                 .step(run_time(), nodes, format!("{waiting} callers are still in `submit`"))
+                .hint("does this event wake all waiting callers, even if Raft delivers nothing?")
                 .with_tasks();
         Findings::of_run().fail(finding);
     }

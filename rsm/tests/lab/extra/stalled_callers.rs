@@ -97,7 +97,8 @@ impl StalledCallers {
             finding = finding.hint(if is_executed {
                 "can the caller miss its reply during a stall?"
             } else {
-                "does a waiting caller notice a change of the term, even one during a stall?"
+                "does a waiting caller notice a change of the term, even one during a stall? Or \
+                 does it depend on a reader that is blocked?"
             });
         }
         Findings::of_run().fail(fixture.witness.with_request(finding, number));
