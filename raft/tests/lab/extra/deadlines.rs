@@ -1,4 +1,4 @@
-//! Two deadlines that hold while a leader stays in office and can reach all servers:
+//! Two deadlines that hold while a leader stays in office and can reach all connected servers:
 //!
 //! * A follower that comes back hears from its leader (3A, requirement 8).
 //! * Every server delivers a command within 2 s, even if no further command follows (3B,
@@ -33,10 +33,10 @@ impl Leadership {
         Some(Leadership { leader, term: fixture.led_term(leader)? })
     }
 
-    /// Whether the server still leads this term, and nobody has started a later one.
+    /// Whether the server still leads this term, and no connected one has started a later one.
     pub fn lasts(self, fixture: &Fixture) -> bool {
         fixture.led_term(self.leader) == Some(self.term)
-            && (0..fixture.n).all(|server| fixture.term_of(server) <= self.term)
+            && connected(fixture).all(|server| fixture.term_of(server) <= self.term)
     }
 }
 
@@ -56,10 +56,15 @@ impl Accepted {
         (proposal.term == leadership.term).then_some(accepted)
     }
 
-    /// The first server that has not delivered the command.
+    /// The first connected server that has not delivered the command.
     pub fn missing_at(&self, fixture: &Fixture) -> Option<usize> {
-        (0..fixture.n).find(|&server| fixture.peers.last_applied(server) < self.index)
+        connected(fixture).find(|&server| fixture.peers.last_applied(server) < self.index)
     }
+}
+
+/// The servers that the test has not disconnected.
+pub fn connected(fixture: &Fixture) -> impl Iterator<Item = usize> {
+    (0..fixture.n).filter(|&server| fixture.is_connected(server))
 }
 
 /// Checks that a request reaches `follower`, whose outage has just ended. Its clock must be slow,

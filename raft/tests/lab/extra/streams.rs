@@ -15,7 +15,8 @@ use labrt::sim::{self, Pauses};
 use tester::{Finding, Findings, TestOptions, lab_test, require_simulator, run_time};
 
 use super::deadlines::{
-    Accepted, DELIVERY_TIME, Leadership, expect_delivery, expect_heartbeat, missed_deadline,
+    Accepted, DELIVERY_TIME, Leadership, connected, expect_delivery, expect_heartbeat,
+    missed_deadline,
 };
 use super::evidence::ServerEvidence;
 use super::{STALL, play_scenario, replace_leader, restart_once};
@@ -38,6 +39,24 @@ fn a_group_keeps_pace_with_a_stream_3b() {
         let fixture = Fixture::reliable("Test (3B): a steady stream of commands", 3);
         fixture.set_latency(ms(labrt::random_range(3..=5)));
         play_scenario(&fixture, propose_a_long_stream);
+        fixture.finish();
+    });
+}
+
+/// The same with one follower away, so that the leader's own log counts, which is always ahead.
+///
+/// Catches: a leader that commits an index only if a majority of the logs end exactly there.
+#[test]
+fn a_majority_keeps_pace_with_a_stream_3b() {
+    lab_test!(TestOptions::default().without_pauses(), || {
+        require_simulator("propose at a steady pace");
+        let fixture = Fixture::reliable("Test (3B): a steady stream for two of three servers", 3);
+        fixture.fail_lost_calls_quickly();
+        fixture.set_latency(ms(labrt::random_range(3..=5)));
+        fixture.commit_on_all();
+
+        fixture.disconnect(fixture.next_server(fixture.leader()));
+        let _ = propose_a_long_stream(&fixture);
         fixture.finish();
     });
 }
@@ -71,13 +90,13 @@ fn propose_a_long_stream(fixture: &Fixture) -> Option<()> {
         }
     }
 
-    let situation = "a command has been proposed every 3 ms, and nothing has failed";
+    let situation = "a command has been proposed every 3 ms, and nothing has failed meanwhile";
     expect_delivery(fixture, leadership, pending.back()?, situation)
 }
 
-/// Measures the longest time for which one of two followers has had no request.
+/// Measures the longest time for which a connected follower has had no request.
 struct Silence {
-    followers: [LastRequest; 2],
+    followers: Vec<LastRequest>,
     longest: Duration,
 }
 
@@ -89,12 +108,13 @@ struct LastRequest {
 
 impl Silence {
     fn new(fixture: &Fixture, leader: usize) -> Silence {
-        let followers = fixture.others(leader).map(|receiver| LastRequest {
-            receiver,
-            count: fixture.requests_received(receiver),
-            seen_at: run_time(),
-        });
-        Silence { followers, longest: Duration::ZERO }
+        let followers =
+            connected(fixture).filter(|&server| server != leader).map(|receiver| LastRequest {
+                receiver,
+                count: fixture.requests_received(receiver),
+                seen_at: run_time(),
+            });
+        Silence { followers: followers.collect(), longest: Duration::ZERO }
     }
 
     fn measure(&mut self, fixture: &Fixture) {
@@ -220,20 +240,26 @@ enum Sequel {
     MoreCommands,
     /// The third server is elected, and gets no command.
     Election,
+    /// The same, but the old leader has elected it before the victim is back.
+    EarlierElection,
 }
 
 /// Links fail during a stream.
 ///
-/// Catches: entries that wait for a blocked call, and a commit or a follower's repair that waits
-/// for the next command.
+/// Catches: entries that wait for a blocked call, a commit or a follower's repair that waits for
+/// the next command, and a new leader that forgets its commit index.
 #[test]
 fn a_stream_survives_lost_messages_3b() {
     lab_test!(|| {
         require_simulator("propose at a steady pace");
         let fixture = Fixture::reliable("Test (3B): links fail during a stream", 3);
         disturb_streams(&fixture, &LINK_FAULTS);
-        for fault in [Fault::AllRepliesLost, Fault::AllRequestsLost] {
-            play_scenario(&fixture, |fixture| disturb_a_stream(fixture, fault, Sequel::Silence));
+        for (fault, sequel) in [
+            (Fault::AllRepliesLost, Sequel::Silence),
+            (Fault::AllRequestsLost, Sequel::Silence),
+            (Fault::LostRequests, Sequel::EarlierElection),
+        ] {
+            play_scenario(&fixture, |fixture| disturb_a_stream(fixture, fault, sequel));
         }
         fixture.finish();
     });
@@ -293,12 +319,20 @@ fn disturb_a_stream(fixture: &Fixture, fault: Fault, sequel: Sequel) -> Option<(
         fixture.restart(victim);
         fixture.set_clock_rate(victim, SLOW_CLOCK);
     }
-    if sequel == Sequel::Election {
+    if matches!(sequel, Sequel::Election | Sequel::EarlierElection) {
         let third = third_server(victim, leadership.leader);
         wait_up_to(secs(1), || fixture.peers.last_applied(third) >= last.index)?;
-        fixture.partition(&[&[victim, third]]);
+        if sequel == Sequel::Election {
+            fixture.partition(&[&[victim, third]]);
+        } else {
+            fixture.isolate_all();
+            fixture.allow_requests(third, leadership.leader);
+        }
         wait_up_to(secs(3), || fixture.is_leader(third))?;
         leadership = Leadership::of(fixture, third)?;
+    }
+    if sequel == Sequel::EarlierElection {
+        labrt::sleep(heartbeats(2)); // the new leader gets replies without the victim
     }
     fixture.heal();
     expect_heartbeat(fixture, leadership, victim)?;

@@ -5,13 +5,14 @@
 //!
 //! A scenario returns `None` if it cannot set up its situation, which is not a failure.
 
+use raft::Role;
 use tester::{Finding, Findings, lab_test, run_time};
 
 use super::evidence::{ServerEvidence, server_name};
 use super::{play_scenario, replace_leader, three_servers};
 use crate::harness::{
     FAST_CLOCK, Fixture, NORMAL_CLOCK, SLOW_CLOCK, holds_within, ms, poll, random_command, secs,
-    third_server,
+    third_server, wait_up_to,
 };
 
 /// Lets `candidate` run in several elections, in which it can ask only `voter`. Returns the term
@@ -45,6 +46,57 @@ fn one_voter_elects_nobody_of_four_3a() {
         }
         fixture.finish();
     });
+}
+
+/// Both other servers vote for a candidate, which gets no reply and then disappears. They must
+/// elect a leader without it.
+///
+/// Catches: a server that starts no election while it has voted for another one.
+#[test]
+fn voters_outlast_their_candidate_3a() {
+    lab_test!(|| {
+        let fixture = three_servers("Test (3A): a candidate disappears after it has got all votes");
+        let _ = vote_for_a_lost_candidate(&fixture);
+        fixture.finish();
+    });
+}
+
+fn vote_for_a_lost_candidate(fixture: &Fixture) -> Option<()> {
+    let leader = fixture.leader();
+    let first_term = fixture.term_of(leader);
+    let [candidate, follower] = fixture.others(leader);
+    let voters = [leader, follower];
+
+    fixture.set_clock_rate(candidate, FAST_CLOCK);
+    fixture.isolate_all();
+    for voter in voters {
+        fixture.drop_replies(candidate, voter);
+    }
+    let has_voted = |&voter: &usize| {
+        let status = fixture.status(voter);
+        status.role == Role::Follower && status.term.get() > first_term
+    };
+    wait_up_to(secs(3), || voters.iter().all(has_voted))?;
+
+    let left_at = run_time();
+    fixture.disconnect(candidate);
+    fixture.heal();
+    if holds_within(secs(5), || fixture.leader_now().is_some()) {
+        return Some(());
+    }
+
+    let observed = format!(
+        "S{leader} and S{follower} have no leader 5 s after the candidate S{candidate} was cut \
+         off; they are in T{} and T{}",
+        fixture.term_of(leader),
+        fixture.term_of(follower)
+    );
+    let finding = Finding::new("a majority has a leader within 5 s", observed)
+        .not_safety()
+        .servers(voters)
+        .event(left_at, candidate, format!("S{candidate} has asked for votes, and is cut off"))
+        .hint("does a follower start an election when its timer expires, even if it has voted?");
+    Findings::of_run().fail(finding)
 }
 
 /// How the candidate's log differs from the voter's, whose last entry is committed.
