@@ -86,6 +86,50 @@ fn a_clerk_stays_with_the_leader_4b() {
     });
 }
 
+/// Hundreds of new clerks look for the leader of seven servers, and nothing fails. Each has the
+/// time that the guide allows after a partition. Catches: a clerk that draws each server at random
+/// and pauses after it, which misses the leader for that long in about one call of 150.
+#[test]
+fn every_new_clerk_finds_the_leader_4b() {
+    const CLIENTS: usize = 20;
+    const CLERKS_PER_CLIENT: usize = 30;
+    const LATENCY: Duration = Duration::from_millis(10);
+
+    lab_test!(TestOptions::default().without_pauses(), || {
+        tester::require_simulator("measure short times");
+        Penalty::FailureAtEnd.enforce();
+        let (harness, _) = Servers::new(7).start_versioned("Test: many new clerks (4B)");
+        let _ = harness.make_clerk().get("k"); // waits for a leader
+
+        let mut searches = Vec::new();
+        for _ in 0..CLIENTS {
+            let client = harness.cluster().make_client();
+            client.set_links(&LinkFaults { latency: LATENCY, ..LinkFaults::default() });
+            let names = harness.cluster().group(0).server_names_of(&[0, 1, 2, 3, 4, 5, 6]);
+            searches.push(tester::spawn(move || {
+                for _ in 0..CLERKS_PER_CLIENT {
+                    check_first_call(&CheckedClerk::new(&client, client.ends_to(&names)));
+                }
+            }));
+        }
+        searches.into_iter().for_each(KvHarness::join);
+        harness.cleanup();
+    });
+}
+
+/// Fails the test unless a new clerk gets an answer in time.
+fn check_first_call(clerk: &CheckedClerk) {
+    const SEARCH_TIME: Duration = Duration::from_secs(4);
+
+    if clerk.get_until(labrt::now() + SEARCH_TIME, "k") == Err(Error::TimedOut) {
+        let observed = "a new clerk has had no answer for 4 s, although nothing has failed";
+        let finding = Finding::new("a clerk that reaches a majority gets an answer", observed)
+            .not_safety()
+            .hint("does the clerk ask every server once before it asks one of them again?");
+        Findings::of_run().fail(finding);
+    }
+}
+
 // ---- How long a clerk waits ----
 
 /// Each reply takes 400 ms, for a clerk that knows the leader and for one that must find it.

@@ -9,7 +9,8 @@
 //!   S4                     3          3          1 2 2 2    S2 and S3 only vote
 //! ```
 //!
-//! S0 restarts before terms 2 and 4, so that even a count of its requests agrees at each index.
+//! In one test, S0 restarts before terms 2 and 4, so that even a count of its requests agrees at
+//! each index. In the other, the callers of term 2 are stalled, so they still wait in term 4.
 
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use labrpc::LinkFaults;
 use labrt::JoinHandle;
 use tester::{TestOptions, fatal, lab_test, run_time};
 
+use super::stalled_callers::StalledCallers;
 use super::{PROGRESS_TIME, catch_up, heal_links_from, strict, wait_for_callers, wait_until};
 use crate::counter::Request;
 use crate::harness::{Conditions, Fixture};
@@ -43,39 +45,72 @@ const REPLICATION_TIME: Duration = Duration::from_millis(500);
 /// The clock rate, in percent, of the servers that are not meant to call an election.
 const SLOW_CLOCK: u32 = 20;
 
+/// A stall that outlasts three elections.
+const STALL: Duration = Duration::from_secs(15);
+
+/// What becomes of the callers whose entries return.
+#[derive(Clone, Copy, PartialEq)]
+enum OldCallers {
+    Crash,
+    Stall,
+}
+
+/// The callers that a test has started.
+#[derive(Default)]
+struct Callers {
+    running: Vec<JoinHandle<()>>,
+    stalled: Option<StalledCallers>,
+}
+
 /// Catches: a reader that recognises a caller's entry by its index and the server that proposed it,
 /// with or without a counter that starts over at a restart.
 #[test]
 fn an_earlier_entry_of_the_same_server_answers_no_caller_4a() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        tester::require_simulator("change a server's clock");
-        let conditions = Conditions { is_plain_raft: true, ..strict(None) };
-        let fixture = Fixture::with_servers("Test entries that return", conditions, ALL.len());
-
-        // The witness ends the run if a caller gets another one's reply.
-        let mut callers = Vec::new();
-        Figure8::declare();
-        if stage_figure_8(&fixture, &mut callers) {
-            Figure8::Staged.reach();
-        }
-        for server in ALL {
-            fixture.group().set_clock_rate(server, 100);
-            let_call(&fixture, server, &ALL);
-        }
-
-        catch_up(&fixture);
-        if !wait_for_callers(&callers) {
-            fatal!("`submit` still waits {} s after the last fault", PROGRESS_TIME.as_secs());
-        }
-        fixture.finish();
+        let_entries_return("Test entries that return", OldCallers::Crash);
     });
 }
 
+/// Catches: a reader that checks that somebody waits for an entry's id, but gives the reply to the
+/// caller at its index.
+#[test]
+fn the_entry_of_a_stalled_caller_answers_no_other_4a() {
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let_entries_return("Test entries that return to stalled callers", OldCallers::Stall);
+    });
+}
+
+fn let_entries_return(title: &str, old_callers: OldCallers) {
+    tester::require_simulator("change a server's clock");
+    let conditions = Conditions { is_plain_raft: true, ..strict(None) };
+    let fixture = Fixture::with_servers(title, conditions, ALL.len());
+
+    // The witness ends the run if a caller gets another one's reply.
+    let mut callers = Callers::default();
+    Figure8::declare();
+    if stage_figure_8(&fixture, old_callers, &mut callers) {
+        Figure8::Staged.reach();
+    }
+    for server in ALL {
+        fixture.group().set_clock_rate(server, 100);
+        let_call(&fixture, server, &ALL);
+    }
+
+    catch_up(&fixture);
+    if let Some(stalled) = callers.stalled {
+        stalled.must_return(&fixture, "its server was replaced as leader twice");
+    }
+    if !wait_for_callers(&callers.running) {
+        fatal!("`submit` still waits {} s after the last fault", PROGRESS_TIME.as_secs());
+    }
+    fixture.finish();
+}
+
 /// Goes through the steps of the picture. Returns `false` if an election has not succeeded.
-fn stage_figure_8(fixture: &Fixture, callers: &mut Vec<JoinHandle<()>>) -> bool {
+fn stage_figure_8(fixture: &Fixture, old_callers: OldCallers, callers: &mut Callers) -> bool {
     let mut submit_at = |server: usize, count: usize| {
         for _ in 0..count {
-            callers.extend(fixture.spawn(1, move |fixture| {
+            callers.running.extend(fixture.spawn(1, move |fixture| {
                 let _ = fixture.submit(server, Request::Inc);
             }));
             labrt::sleep(LATENCY / 2); // so that each request gets an entry of its own
@@ -88,11 +123,18 @@ fn stage_figure_8(fixture: &Fixture, callers: &mut Vec<JoinHandle<()>>) -> bool 
             return false;
         }
         let_call(fixture, leader, &[follower]);
-        submit_at(leader, requests);
+        if requests == CALLERS && old_callers == OldCallers::Stall {
+            callers.stalled = Some(StalledCallers::start(fixture, leader, STALL));
+        } else {
+            submit_at(leader, requests);
+        }
         labrt::sleep(REPLICATION_TIME);
-        fixture.group().shutdown_server(0);
-        fixture.group().start_server(0);
-        fixture.group().connect_one(0);
+
+        if callers.stalled.is_none() {
+            fixture.group().shutdown_server(0);
+            fixture.group().start_server(0);
+            fixture.group().connect_one(0);
+        }
     }
 
     // S0 leads again, and does not learn that S1 succeeds it and commits the first entries.
