@@ -7,7 +7,7 @@
 use shardkv::ShardConfig;
 
 use super::overtaking::StoppedIn;
-use crate::extra::move_fixture::{Edit, MOVING_SHARD, MoveFixture, Outage, Running};
+use crate::extra::move_fixture::{Edit, MOVING_SHARD, MoveFixture, Outage, Running, Stop};
 use crate::harness::FIRST_GID;
 
 /// The circumstances in which the controller is stopped.
@@ -17,6 +17,8 @@ pub struct Removal {
     pub stopped_in: StoppedIn,
     /// What remains of the group after it has left.
     pub outage: Outage,
+    /// If set, a rival takes over and crashes at this call, before the next one finishes.
+    pub rival_crash: Option<Stop>,
 }
 
 /// What the interrupted change does to the group.
@@ -48,7 +50,7 @@ pub fn overtake_and_remove_group(fixture: &MoveFixture, removal: Removal, stop: 
         StoppedIn::ChangeConfigTo => {
             first.proxy.close_after(stop, vec![fixture.wait_for_leader(gid)]);
             let change = fixture.start_change(&first, &config).run_to_stop();
-            remove_group_and_resume(fixture, gid, removal.outage, change)
+            remove_group_and_resume(fixture, gid, removal, change)
         }
         StoppedIn::InitController => {
             // The first controller never continues, which leaves its change to the second.
@@ -58,28 +60,33 @@ pub fn overtake_and_remove_group(fixture: &MoveFixture, removal: Removal, stop: 
             let second = fixture.make_controller();
             second.proxy.close_after(stop, vec![fixture.wait_for_leader(gid)]);
             let takeover = fixture.start_takeover(&second).run_to_stop();
-            remove_group_and_resume(fixture, gid, removal.outage, takeover)
+            remove_group_and_resume(fixture, gid, removal, takeover)
         }
     }
 }
 
-/// Lets another controller take over and remove the group, whose `outage` never ends. Then the
+/// Lets another controller take over and remove the group, whose outage never ends. Then the
 /// `stopped` function must return. Returns whether a call of that function was being held.
 fn remove_group_and_resume<T>(
     fixture: &MoveFixture,
     gid: u64,
-    outage: Outage,
+    Removal { outage, rival_crash, .. }: Removal,
     stopped: Running<T>,
 ) -> bool {
     let has_held_call = !stopped.proxy.counted_calls().is_empty();
 
+    let crashed = rival_crash.map(|crash| fixture.stop_takeover_at(crash));
     let successor = fixture.take_over();
     if fixture.has_group(gid) {
         fixture.change_to(&successor, &config_without(fixture, gid));
     }
     fixture.begin_outage(gid, outage);
 
-    fixture.describe(format!("G{gid} has left while a controller was stopped, and {outage}"));
+    let mut scenario = format!("G{gid} has left while a controller was stopped, and {outage}");
+    if let Some(crashed) = crashed {
+        scenario += &format!("; a takeover has crashed {}", crashed.describe_stop());
+    }
+    fixture.describe(scenario);
     stopped.proxy.open_and_lose_requests();
     fixture.wait_for(stopped);
     fixture.cluster().exit_group(gid);
