@@ -155,7 +155,8 @@ fn a_server_that_cannot_win_holds_up_nobody_3b() {
         assert!(
             is_elected,
             "no leader within 5 s: S{behind} cannot win, and S{up_to_date} is not elected\n\
-             hint: does only a granted vote restart the election timer (Figure 2, Followers)?",
+             hint: does only a granted vote restart the election timer? Does a server adopt a \
+             higher term even if it refuses its vote (Figure 2)?",
         );
 
         fixture.set_clock_rate(behind, NORMAL_CLOCK);

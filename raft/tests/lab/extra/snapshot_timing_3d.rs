@@ -362,7 +362,7 @@ fn hold_back_requests(fixture: &Fixture, leader: usize, follower: usize) -> Opti
     fixture.block_requests(leader, follower);
     Findings::of_run().hint(
         "the test has delayed requests, so that an old heartbeat may arrive just before an old \
-         snapshot. Can it lower the commit index?",
+         snapshot. Can it lower the commit index, or name an entry that the log has discarded?",
     );
     labrt::sleep(all_arrived_at.saturating_sub(run_time()));
     Some(())

@@ -25,7 +25,8 @@ const PROMPT_EXECUTION: Duration = Duration::from_millis(300);
 
 /// The hint for an error that comes before the server has executed the request.
 const EARLY_ERROR_HINT: &str = "what has ended this caller: a short timeout, an entry or a caller \
-                                from an earlier term, or the change to this term?";
+                                from an earlier term, the change to this term, or a filter that \
+                                has skipped its request?";
 
 impl Fixture {
     /// Submits a request to one server. The witness checks increments.

@@ -17,7 +17,7 @@ const OVERWRITE_HINT: &str = "a configuration was overwritten: does the Put that
     change name the version from the Get on which the change was based, or one read later?";
 const RIVAL_HINT: &str = "two changes wanted this number: does a controller go on, or return Done, \
     only if the store has its whole configuration, also after ErrMaybe? Can the record of the \
-    winner be overwritten or cleared?";
+    winner be overwritten or cleared, or an outdated change get a new number?";
 const UNPUBLISHED_HINT: &str = "the change was not published: can the controller give up on a \
     call, take a rejected step for the end of the change, or overlook that its last Put failed?";
 

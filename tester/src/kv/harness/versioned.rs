@@ -21,6 +21,9 @@ use crate::kv::clerk;
 use crate::kv::op_log::{Answer, Op, Request, done};
 use crate::kv::verdict::{Legality, judge_history};
 
+const VERSION_ZERO_HINT: &str = "a Get has succeeded, but no key has version 0: do the handler and \
+                                 the clerk pass on ErrNoKey?";
+
 /// The service of the 2025 labs: every key has a version, and a Put names the version that it
 /// replaces.
 #[derive(Debug)]
@@ -88,12 +91,14 @@ impl Harness<Versioned> {
     /// Returns the clerk's error unchanged.
     pub fn get_uncounted(&self, clerk: &TestClerk, key: &str) -> Result<(String, Version), Error> {
         let request = Request::Get { key: key.to_owned() };
-        self.record(
-            clerk,
-            request,
-            |clerk, deadline| clerk.get_until(deadline, key),
-            |(value, version)| Answer::Value(value.clone(), *version),
-        )
+        let get = |clerk: &<Versioned as Api>::Clerk, deadline| {
+            let found = clerk.get_until(deadline, key);
+            if matches!(found, Ok((_, Version::ZERO))) {
+                runner::current().hint(VERSION_ZERO_HINT.to_owned());
+            }
+            found
+        };
+        self.record(clerk, request, get, |(value, version)| Answer::Value(value.clone(), *version))
     }
 
     /// Performs a Put, records it in the history and counts it in `#Ops`.
