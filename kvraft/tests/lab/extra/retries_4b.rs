@@ -98,14 +98,18 @@ fn every_new_clerk_finds_the_leader_4b() {
     lab_test!(TestOptions::default().without_pauses(), || {
         tester::require_simulator("measure short times");
         Penalty::FailureAtEnd.enforce();
-        let (harness, _) = Servers::new(7).start_versioned("Test: many new clerks (4B)");
+        let (harness, replicas) = Servers::new(7).start_versioned("Test: many new clerks (4B)");
         let _ = harness.make_clerk().get("k"); // waits for a leader
+
+        // No clerk finds the leader just by beginning with its first server.
+        let mut servers = [0, 1, 2, 3, 4, 5, 6];
+        servers.rotate_left(replicas.leader() + 1);
 
         let mut searches = Vec::new();
         for _ in 0..CLIENTS {
             let client = harness.cluster().make_client();
             client.set_links(&LinkFaults { latency: LATENCY, ..LinkFaults::default() });
-            let names = harness.cluster().group(0).server_names_of(&[0, 1, 2, 3, 4, 5, 6]);
+            let names = harness.cluster().group(0).server_names_of(&servers);
             searches.push(tester::spawn(move || {
                 for _ in 0..CLERKS_PER_CLIENT {
                     check_first_call(&CheckedClerk::new(&client, client.ends_to(&names)));
