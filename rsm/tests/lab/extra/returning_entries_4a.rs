@@ -55,13 +55,6 @@ enum OldCallers {
     Stall,
 }
 
-/// The callers that a test has started.
-#[derive(Default)]
-struct Callers {
-    running: Vec<JoinHandle<()>>,
-    stalled: Option<StalledCallers>,
-}
-
 /// Catches: a reader that recognises a caller's entry by its index and the server that proposed it,
 /// with or without a counter that starts over at a restart.
 #[test]
@@ -86,7 +79,7 @@ fn let_entries_return(title: &str, old_callers: OldCallers) {
     let fixture = Fixture::with_servers(title, conditions, ALL.len());
 
     // The witness ends the run if a caller gets another one's reply.
-    let mut callers = Callers::default();
+    let mut callers = Vec::new();
     Figure8::declare();
     if stage_figure_8(&fixture, old_callers, &mut callers) {
         Figure8::Staged.reach();
@@ -97,20 +90,21 @@ fn let_entries_return(title: &str, old_callers: OldCallers) {
     }
 
     catch_up(&fixture);
-    if let Some(stalled) = callers.stalled {
-        stalled.must_return(&fixture, "its server was replaced as leader twice");
-    }
-    if !wait_for_callers(&callers.running) {
+    if !wait_for_callers(&callers) {
         fatal!("`submit` still waits {} s after the last fault", PROGRESS_TIME.as_secs());
     }
     fixture.finish();
 }
 
 /// Goes through the steps of the picture. Returns `false` if an election has not succeeded.
-fn stage_figure_8(fixture: &Fixture, old_callers: OldCallers, callers: &mut Callers) -> bool {
+fn stage_figure_8(
+    fixture: &Fixture,
+    old_callers: OldCallers,
+    callers: &mut Vec<JoinHandle<()>>,
+) -> bool {
     let mut submit_at = |server: usize, count: usize| {
         for _ in 0..count {
-            callers.running.extend(fixture.spawn(1, move |fixture| {
+            callers.extend(fixture.spawn(1, move |fixture| {
                 let _ = fixture.submit(server, Request::Inc);
             }));
             labrt::sleep(LATENCY / 2); // so that each request gets an entry of its own
@@ -118,19 +112,22 @@ fn stage_figure_8(fixture: &Fixture, old_callers: OldCallers, callers: &mut Call
     };
 
     // Only S1 gets the entries of S0, and only S0 gets the entry of S4.
+    let mut has_stalled_callers = false;
     for (leader, follower, requests) in [(0, 1, 1), (0, 1, CALLERS), (4, 0, 1)] {
         if !elect(fixture, leader) {
             return false;
         }
         let_call(fixture, leader, &[follower]);
         if requests == CALLERS && old_callers == OldCallers::Stall {
-            callers.stalled = Some(StalledCallers::start(fixture, leader, STALL));
+            // The test does not wait for them, because S0's slow clock can lengthen a stall.
+            StalledCallers::start(fixture, leader, STALL);
+            has_stalled_callers = true;
         } else {
             submit_at(leader, requests);
         }
         labrt::sleep(REPLICATION_TIME);
 
-        if callers.stalled.is_none() {
+        if !has_stalled_callers {
             fixture.group().shutdown_server(0);
             fixture.group().start_server(0);
             fixture.group().connect_one(0);
