@@ -25,6 +25,8 @@ const MAX_DETAIL_LINES: usize = 8;
 const MAX_OTHER_CAUSES: usize = 5;
 /// The maximum length of the line about each of those causes.
 const MAX_HEADLINE_CHARS: usize = 300;
+/// A longer line keeps this much of its end, which names the broken rule or the source line.
+const HEADLINE_END_CHARS: usize = 100;
 /// The maximum number of further tests that are named for a cause.
 const MAX_NAMED_TESTS: usize = 3;
 
@@ -66,16 +68,24 @@ pub fn print(failures: &[Failure], out: &mut dyn io::Write) -> io::Result<()> {
     write!(out, "{}", describe(failures).replace(&here, ""))
 }
 
+/// Leaves out the middle of a line that is too long.
+fn shorten_headline(headline: &str) -> String {
+    let mut characters: Vec<char> = headline.chars().collect();
+    if characters.len() > MAX_HEADLINE_CHARS {
+        let middle = MAX_HEADLINE_CHARS - HEADLINE_END_CHARS..characters.len() - HEADLINE_END_CHARS;
+        characters.splice(middle, ['…']);
+    }
+    characters.into_iter().collect()
+}
+
 fn describe(failures: &[Failure]) -> String {
     let groups = rank_causes(failures);
     let Some((leading, others)) = groups.split_first() else { return String::new() };
 
     let mut text = describe_in_detail(leading.example()) + &describe_repetitions(leading);
     for group in others.iter().take(MAX_OTHER_CAUSES) {
-        let headline = group.example().headline();
-        let shown: String = headline.chars().take(MAX_HEADLINE_CHARS).collect();
-        let ellipsis = if shown.len() < headline.len() { "…" } else { "" };
-        text += &format!("{shown}{ellipsis}\n{}", describe_repetitions(group));
+        let headline = shorten_headline(group.example().headline());
+        text += &format!("{headline}\n{}", describe_repetitions(group));
     }
 
     let hidden = others.len().saturating_sub(MAX_OTHER_CAUSES);
@@ -253,6 +263,17 @@ mod tests {
                         the same under seed 4\n  the same in 1 more test: second\n\
                         FAIL rare (seed 1): at x.rs:1\n";
         assert_eq!(describe(&failures), expected);
+    }
+
+    #[test]
+    fn a_long_line_keeps_its_end() {
+        let location = format!("{}/z.rs:3", "ä".repeat(2 * MAX_HEADLINE_CHARS));
+        let failures = [failure("first", "x.rs:1", Cause), failure("long", &location, Symptom)];
+
+        let report = describe(&failures);
+        let line = report.lines().last().unwrap();
+        assert!(line.starts_with("FAIL long (seed 1)") && line.ends_with("ä/z.rs:3"), "{line}");
+        assert_eq!(line.chars().filter(|&character| character != '…').count(), MAX_HEADLINE_CHARS);
     }
 
     #[test]
