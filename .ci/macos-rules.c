@@ -23,6 +23,7 @@
 #define ORIGINAL(function) ((__typeof__(&function))dlsym(RTLD_NEXT, #function))
 
 static bool is_our_program;
+static bool is_porcupine;
 
 static bool starts_with(const char *text, const char *prefix) {
     return strncmp(text, prefix, strlen(prefix)) == 0;
@@ -32,6 +33,7 @@ __attribute__((constructor)) static void identify_program(void) {
     char path[4096] = "";
     syscall(SYS_readlinkat, AT_FDCWD, "/proc/self/exe", path, sizeof path - 1);
     is_our_program = starts_with(path, TARGET_DIRECTORY "/");
+    is_porcupine = strcmp(path, TARGET_DIRECTORY "/debug/porcupine") == 0;
 }
 
 static int fail_with(int error) {
@@ -45,9 +47,15 @@ static bool is_within(const char *path, const char *directory) {
     return starts_with(path, directory) && strchr("/", path[strlen(directory)]) != NULL;
 }
 
-// Rust finds the running program through /proc/self/exe, and on macOS in another way.
+// Libraries read these files on Linux, and ask the system in another way on macOS: Rust's to find
+// the running program, and memory-stats to measure porcupine's size.
+static bool has_substitute_on_macos(const char *path) {
+    return strcmp(path, "/proc/self/exe") == 0 ||
+           (is_porcupine && strcmp(path, "/proc/self/statm") == 0);
+}
+
 static bool is_missing(const char *path) {
-    if (!is_our_program || path == NULL || strcmp(path, "/proc/self/exe") == 0) {
+    if (!is_our_program || path == NULL || has_substitute_on_macos(path)) {
         return false;
     }
     return is_within(path, "/proc") || is_within(path, "/sys");
