@@ -97,7 +97,7 @@ pub fn expect_heartbeat(fixture: &Fixture, leadership: Leadership, follower: usi
     Findings::of_run().fail(finding)
 }
 
-/// Checks that all servers deliver the `last` command within [`DELIVERY_TIME`] from now.
+/// Checks that all connected servers deliver the `last` command within [`DELIVERY_TIME`] from now.
 /// `situation` says what has happened before, for the report.
 pub fn expect_delivery(
     fixture: &Fixture,
@@ -115,7 +115,7 @@ pub fn expect_delivery(
     let leader = leadership.leader;
     let finding = describe_late_delivery(fixture, leadership, last, server, silent_since)
         .event(last.at, leader, format!("S{leader} accepts entry {}", last.index))
-        .event(silent_since, leader, "all links work, and no further command follows")
+        .event(silent_since, leader, "from now on, no fault begins and no command follows")
         .scenario(situation);
     Findings::of_run().fail(finding)
 }
