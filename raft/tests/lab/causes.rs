@@ -327,7 +327,7 @@ impl Fixture {
     }
 
     /// The servers that are connected and running.
-    fn reachable_servers(&self) -> impl Iterator<Item = usize> {
+    pub fn reachable_servers(&self) -> impl Iterator<Item = usize> {
         (0..self.n).filter(|&server| self.is_connected(server) && self.is_up(server))
     }
 

@@ -88,7 +88,7 @@ fn a_clerk_stays_with_the_leader_4b() {
 
 /// Hundreds of new clerks look for the leader of seven servers, and nothing fails. Each has the
 /// time that the guide allows after a partition. Catches: a clerk that draws each server at random
-/// and pauses after it, which misses the leader for that long in about one call of 150.
+/// and pauses after it, which misses the leader for that long only now and then.
 #[test]
 fn every_new_clerk_finds_the_leader_4b() {
     const CLIENTS: usize = 20;

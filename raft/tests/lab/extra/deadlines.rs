@@ -36,7 +36,7 @@ impl Leadership {
     /// Whether the server still leads this term, and no connected one has started a later one.
     pub fn lasts(self, fixture: &Fixture) -> bool {
         fixture.led_term(self.leader) == Some(self.term)
-            && connected(fixture).all(|server| fixture.term_of(server) <= self.term)
+            && fixture.reachable_servers().all(|server| fixture.term_of(server) <= self.term)
     }
 }
 
@@ -58,13 +58,8 @@ impl Accepted {
 
     /// The first connected server that has not delivered the command.
     pub fn missing_at(&self, fixture: &Fixture) -> Option<usize> {
-        connected(fixture).find(|&server| fixture.peers.last_applied(server) < self.index)
+        fixture.reachable_servers().find(|&server| fixture.peers.last_applied(server) < self.index)
     }
-}
-
-/// The servers that the test has not disconnected.
-pub fn connected(fixture: &Fixture) -> impl Iterator<Item = usize> {
-    (0..fixture.n).filter(|&server| fixture.is_connected(server))
 }
 
 /// Checks that a request reaches `follower`, whose outage has just ended. Its clock must be slow,

@@ -15,8 +15,7 @@ use labrt::sim::{self, Pauses};
 use tester::{Finding, Findings, TestOptions, lab_test, require_simulator, run_time};
 
 use super::deadlines::{
-    Accepted, DELIVERY_TIME, Leadership, connected, expect_delivery, expect_heartbeat,
-    missed_deadline,
+    Accepted, DELIVERY_TIME, Leadership, expect_delivery, expect_heartbeat, missed_deadline,
 };
 use super::evidence::ServerEvidence;
 use super::{STALL, play_scenario, replace_leader, restart_once};
@@ -109,10 +108,12 @@ struct LastRequest {
 impl Silence {
     fn new(fixture: &Fixture, leader: usize) -> Silence {
         let followers =
-            connected(fixture).filter(|&server| server != leader).map(|receiver| LastRequest {
-                receiver,
-                count: fixture.requests_received(receiver),
-                seen_at: run_time(),
+            fixture.reachable_servers().filter(|&server| server != leader).map(|receiver| {
+                LastRequest {
+                    receiver,
+                    count: fixture.requests_received(receiver),
+                    seen_at: run_time(),
+                }
             });
         Silence { followers: followers.collect(), longest: Duration::ZERO }
     }

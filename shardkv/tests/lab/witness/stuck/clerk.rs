@@ -222,9 +222,9 @@ impl OwnerHistory {
              it publishes, and does the group keep a separate number for each?"
         } else if self.has_moved {
             "was the shard never installed before its configuration was published, or was it \
-             frozen, deleted or forgotten in a restart afterwards, or moved by a change that another \
-             one has overwritten? Or does a server that is behind answer ErrWrongGroup without \
-             `submit`?"
+             frozen, deleted or forgotten in a restart afterwards, or moved by a change that \
+             another one has overwritten? Or does a server that is behind answer ErrWrongGroup \
+             without `submit`?"
         } else {
             "the shard has never moved: does group 1 begin with all shards?"
         }
