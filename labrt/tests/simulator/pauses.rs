@@ -5,8 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use labrt::Persister;
 use labrt::events::{self, Event, Fault, Record, Sink};
-use labrt::sim::{self, Config, Pauses};
+use labrt::sim::{self, Config, Pauses, Stalls};
 
 use crate::{join_all, ms, value_of};
 
@@ -108,6 +109,46 @@ fn a_task_stalls_at_the_planned_point() {
             assert_eq!(start.elapsed().as_secs(), expected_seconds);
         }
     });
+}
+
+/// Runs `read` in a task, and replaces the saved snapshot 1 ms after that task has begun. Returns
+/// what it has read.
+fn read_before_a_save(read: fn(&Persister) -> Vec<u8>) -> Vec<u8> {
+    value_of(1, move || {
+        let disk = Persister::default();
+        disk.save(Vec::new(), Some(b"old".to_vec())).unwrap();
+
+        let readers_disk = disk.clone();
+        let reader = labrt::spawn(move || read(&readers_disk));
+
+        labrt::sleep(ms(1));
+        disk.save(Vec::new(), Some(b"new".to_vec())).unwrap();
+        reader.join().unwrap()
+    })
+}
+
+/// On threads, a snapshot can be replaced between an unlock and a read.
+#[test]
+fn a_read_of_the_snapshot_stalls_only_on_request_and_without_a_lock() {
+    let under_other_stalls = read_before_a_save(|disk| {
+        sim::set_stalls(Some(Stalls::new("pauses.rs", 1, ms(10))));
+        disk.read_snapshot()
+    });
+    assert_eq!(under_other_stalls, b"old");
+
+    let on_request = read_before_a_save(|disk| {
+        sim::stall_snapshot_reads(ms(10));
+        disk.read_snapshot()
+    });
+    assert_eq!(on_request, b"new");
+
+    let under_a_lock = read_before_a_save(|disk| {
+        sim::stall_snapshot_reads(ms(10));
+        let lock = labrt::Mutex::new(());
+        let _guard = lock.lock();
+        disk.read_snapshot()
+    });
+    assert_eq!(under_a_lock, b"old");
 }
 
 #[test]

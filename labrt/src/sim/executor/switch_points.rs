@@ -11,6 +11,8 @@
 //!   send_point      before a send    never
 //! ```
 //!
+//! A read of the snapshot is no such point, unless a test [asks for stalls there](snapshot_point).
+//!
 //! The [`World`] is the state of the run, and must not be borrowed while a task is suspended. So a
 //! point first reaches a [`Decision`], and then acts on it. The parameter `at` is always the user's
 //! source line, for reports.
@@ -70,6 +72,20 @@ pub(crate) fn send_point(at: Line) {
     pass_point(NEVER, at);
 }
 
+/// The point before a read of the saved snapshot. Nothing happens here unless the test has called
+/// [`stall_snapshot_reads`](crate::sim::stall_snapshot_reads), and then only a stall.
+pub(crate) fn snapshot_point(at: Line) {
+    if !can_be_interrupted() {
+        return;
+    }
+
+    let decision = with_world(|world| match world.snapshot_read_stall() {
+        Some(nanos) if !world.is_dying() => begin_pause(world, nanos),
+        _ => Decision::Continue,
+    });
+    carry_out(decision, at);
+}
+
 // ---- what happens at a point --------------------------------------------------------------------
 
 /// The decision at a point where a task can let others run.
@@ -111,13 +127,19 @@ fn decide(world: &mut World, odds: YieldOdds, at: Line) -> Decision {
     } else if world.check_watchdog(at) {
         Decision::Stop
     } else if let Some(nanos) = world.draw_delay(at) {
-        let waiter = world.begin_wait();
-        Decision::Pause(waiter, world.local_now() + Duration::from_nanos(nanos))
+        begin_pause(world, nanos)
     } else if wants_to_yield || has_crashed {
         Decision::Yield
     } else {
         Decision::Continue
     }
+}
+
+/// Begins the wait of a task that is to be delayed by `nanos` on its own clock.
+#[inline]
+fn begin_pause(world: &mut World, nanos: u64) -> Decision {
+    let waiter = world.begin_wait();
+    Decision::Pause(waiter, world.local_now() + Duration::from_nanos(nanos))
 }
 
 #[inline]

@@ -48,6 +48,17 @@ impl World {
         }
     }
 
+    /// Sets the stall before each read of a snapshot; zero ends it.
+    pub(crate) fn stall_snapshot_reads(&mut self, time: Duration) {
+        self.delays.snapshot_read_nanos = saturating_nanos(time);
+    }
+
+    /// For how many nanoseconds the running task stalls before it reads a snapshot, if at all.
+    pub(in crate::sim) fn snapshot_read_stall(&mut self) -> Option<u64> {
+        let nanos = self.delays.snapshot_read_nanos;
+        (nanos > 0 && self.may_delay()).then_some(nanos)
+    }
+
     /// Counts a pause point of the running task. If the task is to be delayed there, returns for
     /// how many nanoseconds on its own clock.
     #[inline]
@@ -133,6 +144,8 @@ pub(super) struct Delays {
     /// Once this is 0, the pause goes to the next task that may be delayed.
     points_until_pause: u64,
     planned_stalls: BTreeMap<TaskNumber, PlannedStall>,
+    /// The stall before a read of a snapshot, which is no pause point. Usually 0.
+    snapshot_read_nanos: u64,
     rng: Random,
 }
 
@@ -150,6 +163,7 @@ impl Delays {
             max_pause_micros: 1,
             points_until_pause: NEVER,
             planned_stalls: BTreeMap::new(),
+            snapshot_read_nanos: 0,
             rng: Random::from_master(master_rng),
         };
         delays.set_pauses(pauses);

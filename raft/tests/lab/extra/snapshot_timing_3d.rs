@@ -125,7 +125,15 @@ fn a_snapshot_is_sent_with_its_own_index_3d() {
     lab_test!(TestOptions::default().without_pauses(), || {
         let fixture = three_servers_with_snapshots("Test (3D): a newer snapshot during a stall");
         fixture.try_scenario(ATTEMPTS, |fixture| {
-            let outcome = overtake_a_sender(fixture);
+            let outcome = overtake_a_sender(fixture, stall_senders_at_locks);
+            fixture.reset_clocks();
+            outcome
+        });
+
+        // A sender may also get the bytes from its persister, without any lock.
+        fixture.try_scenario(2, |fixture| {
+            let outcome = overtake_a_sender(fixture, stall_senders_at_reads);
+            labrt::sim::stall_snapshot_reads(Duration::ZERO);
             fixture.reset_clocks();
             outcome
         });
@@ -133,8 +141,20 @@ fn a_snapshot_is_sent_with_its_own_index_3d() {
     });
 }
 
+/// With stalls as long as a heartbeat interval, some sender is nearly always in one.
+fn stall_senders_at_locks() {
+    let _stalling = stall_tasks("raft/src", 1, heartbeats(2));
+    labrt::sleep(ms(labrt::random_range(400..700)));
+}
+
+/// All reads stall equally long, so those that have begun by now end before any later one.
+fn stall_senders_at_reads() {
+    labrt::sim::stall_snapshot_reads(heartbeats(6));
+    labrt::sleep(heartbeats(4));
+}
+
 /// Returns `None` if the leader changes, or if a step takes too long.
-fn overtake_a_sender(fixture: &Fixture) -> Option<()> {
+fn overtake_a_sender(fixture: &Fixture, stall_senders: fn()) -> Option<()> {
     let leader = fixture.leader_now()?;
     let [follower, other] = fixture.others(leader);
     for server in [follower, other] {
@@ -147,10 +167,7 @@ fn overtake_a_sender(fixture: &Fixture) -> Option<()> {
     let last_index = fixture.propose_many(leader, 1)?;
     wait_up_to(secs(1), || fixture.peers.last_applied(leader) >= last_index)?;
 
-    // With stalls as long as a heartbeat interval, some sender is nearly always in one.
-    let stalling = stall_tasks("raft/src", 1, heartbeats(2));
-    labrt::sleep(ms(labrt::random_range(400..700)));
-    drop(stalling);
+    stall_senders();
     fixture.peers.take_snapshot(leader);
 
     fixture.allow_requests(leader, follower);
