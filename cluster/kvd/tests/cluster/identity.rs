@@ -17,6 +17,8 @@ use crate::disks::copy_files;
 use crate::processes::{Cluster, followers_of, id_of};
 use crate::protocols::get;
 
+const KVD: &str = env!("CARGO_BIN_EXE_kvd");
+
 /// The exit code of a server that refuses its data directory.
 const EXIT_MISMATCH: i32 = 2;
 
@@ -146,10 +148,16 @@ struct Failure {
     text: String,
 }
 
-/// The program kvd with a time limit, because a server that wrongly starts would never exit.
+/// The program kvd of the build directory, with a time limit.
 fn kvd() -> Command {
+    with_time_limit(Path::new(KVD))
+}
+
+/// A command that runs `program` for at most 10 s, because a server that wrongly starts would never
+/// exit.
+fn with_time_limit(program: &Path) -> Command {
     let mut command = Command::new("timeout");
-    command.args(["10", env!("CARGO_BIN_EXE_kvd")]);
+    command.arg("10").arg(program);
     command
 }
 
@@ -172,7 +180,7 @@ fn restore_error(backup: &Path, data_dir: &Path) -> String {
 
 /// What `kvd check` prints about a data directory.
 fn output_of_check(data_dir: &Path) -> String {
-    let output = Command::new(env!("CARGO_BIN_EXE_kvd")).arg("check").arg(data_dir).output();
+    let output = Command::new(KVD).arg("check").arg(data_dir).output();
     String::from_utf8(output.unwrap().stdout).unwrap()
 }
 
@@ -302,6 +310,11 @@ fn backups_and_restores_exclude_each_other() {
 /// The server was started as root once, and left a file that its user cannot read.
 #[test]
 fn files_of_another_user_are_reported() {
+    // The build directory may be closed to other users.
+    let programs = rig::Folder::new("programs");
+    let public_kvd = programs.join("kvd");
+    std::fs::copy(KVD, &public_kvd).unwrap();
+
     let cluster = Cluster::start(3);
     put_random_key(&cluster);
     cluster.stop(0);
@@ -318,7 +331,7 @@ fn files_of_another_user_are_reported() {
         chown(entry.path(), Some(if is_log { root } else { nobody }), None).unwrap();
     }
 
-    let text =
-        run_failing(kvd().arg("--data").arg(&folder).args(SERVER_1_OPTIONS).uid(nobody)).text;
-    assert_mentions(&text, "to the user of the server (chown -R)");
+    let mut server = with_time_limit(&public_kvd);
+    server.arg("--data").arg(&folder).args(SERVER_1_OPTIONS).uid(nobody);
+    assert_mentions(&run_failing(&mut server).text, "to the user of the server (chown -R)");
 }
