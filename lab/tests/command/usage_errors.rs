@@ -78,7 +78,10 @@ fn a_missing_program_is_named() {
     let folder = super::temporary("alone");
     std::fs::create_dir_all(&folder).unwrap();
     let lab = folder.join("lab");
-    std::fs::copy(env!("CARGO_BIN_EXE_lab"), &lab).unwrap();
+    // A child of another test could inherit a file that this process writes, and Linux does not
+    // execute a file that is open for writing. So another process makes the copy.
+    let copied = Command::new("install").arg(env!("CARGO_BIN_EXE_lab")).arg(&lab).status();
+    assert!(copied.unwrap().success());
 
     for (command, program) in [("grade", "staff"), ("explore", "lab-explore")] {
         let output = Command::new(&lab).arg(command).current_dir(&folder).output();

@@ -41,8 +41,7 @@ fn an_unprivileged_user_serves_and_restores_on_a_volume_of_root() {
         return println!("SKIPPED: only root can run a server as another user");
     }
 
-    // The build directory may be closed to other users.
-    fs::copy(KVD, folder.join("kvd")).unwrap();
+    install_kvd(&folder.join("kvd"));
     create_volume(&folder.join("first"));
     serve_and_stop(&folder, "first");
 
@@ -50,6 +49,13 @@ fn an_unprivileged_user_serves_and_restores_on_a_volume_of_root() {
     let options = ["--id", "1", "--cluster", "1=127.0.0.1:1", "--data", "second"];
     succeeds(kvd_as_nobody(&folder).args(["restore", "first"]).args(options));
     serve_and_stop(&folder, "second");
+}
+
+/// Makes a copy of kvd that every user may execute. The build directory may be closed to them.
+pub fn install_kvd(path: &Path) {
+    // A child of another test could inherit a file that this process writes, and Linux does not
+    // execute a file that is open for writing. So another process makes the copy.
+    succeeds(Command::new("install").arg(KVD).arg(path));
 }
 
 /// Creates a directory that belongs to root, is writable for all, and passes its group on.

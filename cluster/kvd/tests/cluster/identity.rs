@@ -14,6 +14,7 @@ use labrt::random_u64;
 use serde_json::json;
 
 use crate::disks::copy_files;
+use crate::environment::install_kvd;
 use crate::processes::{Cluster, followers_of, id_of};
 use crate::protocols::get;
 
@@ -310,10 +311,9 @@ fn backups_and_restores_exclude_each_other() {
 /// The server was started as root once, and left a file that its user cannot read.
 #[test]
 fn files_of_another_user_are_reported() {
-    // The build directory may be closed to other users.
     let programs = rig::Folder::new("programs");
     let public_kvd = programs.join("kvd");
-    std::fs::copy(KVD, &public_kvd).unwrap();
+    install_kvd(&public_kvd);
 
     let cluster = Cluster::start(3);
     put_random_key(&cluster);

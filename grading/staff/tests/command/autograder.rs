@@ -5,8 +5,6 @@
 //! In the term file of a [`Course`], the deadline is the end of 15 January 2040, and students have
 //! 3 late days.
 
-use std::process::Command;
-
 use crate::course::{Course, SERVER};
 use crate::environment::isolated;
 use crate::text;
@@ -34,9 +32,7 @@ cd '{CRATE_ROOT}'
 exec '{GRADER}' "${{words[@]}}" --read-only
 "#
     );
-    let path = "source/labs/target/debug/staff";
-    course.write(path, wrapper);
-    assert!(Command::new("chmod").arg("+x").arg(course.path(path)).status().unwrap().success());
+    course.write_script("source/labs/target/debug/staff", &wrapper);
 }
 
 /// Runs the script, and returns the results that Gradescope would show.

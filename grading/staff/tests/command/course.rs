@@ -92,6 +92,18 @@ impl Course {
         fs::write(path, content).unwrap();
     }
 
+    /// Writes a script that can be executed immediately.
+    pub fn write_script(&self, name: &str, text: &str) {
+        let draft = format!("{name}.draft");
+        self.write(&draft, text);
+
+        // A child of another test could inherit a file that this process writes, and Linux does not
+        // execute a file that is open for writing. So another process makes a copy.
+        let copied = Command::new("install").arg(self.path(&draft)).arg(self.path(name)).status();
+        assert!(copied.unwrap().success());
+        fs::remove_file(self.path(&draft)).unwrap();
+    }
+
     /// Writes every file that lab 2 asks for into `folder`.
     pub fn write_whole_lab(&self, folder: &str, text: &str) {
         for file in LAB_2_FILES {

@@ -1,8 +1,7 @@
 //! A fault of the grading machine is never a student's result. A script stands in for cargo, so
 //! nothing is compiled.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt as _;
+use std::fs;
 
 use crate::course::{Course, SERVER};
 use crate::text;
@@ -40,8 +39,7 @@ fn course() -> Course {
     let course = Course::new();
     course.write(&format!("in/ada/{SERVER}"), "// the student's");
     course.write("key", "0123456789abcdef");
-    course.write("cargo", CARGO);
-    fs::set_permissions(course.path("cargo"), Permissions::from_mode(0o755)).unwrap();
+    course.write_script("cargo", CARGO);
     course
 }
 

@@ -4,8 +4,7 @@
 //! source file. And a script stands in for cargo and rejects every submission, after which we enter
 //! the points into the new reports. So the grader decides for itself what it grades again.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt as _;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
@@ -42,8 +41,7 @@ impl Office {
         files.write(SERVER, "// to do\n");
         files.write(".gitignore", "/target\n/results\n/fresh\n/inbox\n");
         files.write("target/grade-checked", "");
-        files.write("target/cargo", CARGO);
-        fs::set_permissions(files.path("target/cargo"), Permissions::from_mode(0o755)).unwrap();
+        files.write_script("target/cargo", CARGO);
         Office { files }
     }
 
