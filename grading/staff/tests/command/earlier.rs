@@ -46,6 +46,12 @@ fn the_results_of_release_0_1_14_are_read_completely() {
     assert_read_completely("6f40489");
 }
 
+/// These record which corrections by hand were entered before each grading.
+#[test]
+fn the_results_of_release_0_1_15_are_read_completely() {
+    assert_read_completely("b66d364");
+}
+
 fn assert_read_completely(release: &str) {
     let course = Course::new();
     copy_results(release, &course);
