@@ -24,6 +24,10 @@ pub(super) struct Disk {
     pub(super) released_snapshot_size: Option<usize>,
     /// Set by `Persister::declare_new`, and cleared by the first write.
     pub(super) is_new: bool,
+    /// The number of writes so far, by which a starting server notices those of its predecessor.
+    pub(super) write_count: u64,
+    /// The number of them that have replaced or removed the snapshot.
+    pub(super) snapshot_write_count: u64,
     /// `None` unless a fault has been injected or a write has failed.
     pub(super) faults: Option<Box<Faults>>,
     /// `None` for a disk in memory.
@@ -61,6 +65,7 @@ impl Disk {
     /// lock.
     pub(super) fn apply(&mut self, write: Write) -> Option<StoredSnapshot> {
         self.is_new = false;
+        self.write_count += 1;
         if let Some(header) = write.header {
             self.header = header;
         }
@@ -72,6 +77,7 @@ impl Disk {
         if write.snapshot.is_none() && !write.erase_snapshot {
             return None;
         }
+        self.snapshot_write_count += 1;
         self.released_snapshot_size = None;
         std::mem::replace(&mut self.snapshot, write.snapshot)
     }
