@@ -62,6 +62,17 @@ impl LockState {
         }
     }
 
+    /// Whether the calling task has taken the lock last. All threads that labrt has not started
+    /// count as one task.
+    pub(super) fn is_caller_last_holder(&self) -> bool {
+        let in_simulation =
+            sim::if_simulated(|world| world.tasks.is_held_by_running_task(self.address()));
+        in_simulation.unwrap_or_else(|| {
+            let caller = Holder::ThreadTask(threads::task_number());
+            self.holder.load(Ordering::Relaxed) == caller.encode()
+        })
+    }
+
     /// Waits on a thread until `try_lock` succeeds. Before each attempt, records who holds the
     /// lock.
     pub(super) fn wait_on_threads(&self, at: Line, try_lock: &mut dyn FnMut() -> bool) {

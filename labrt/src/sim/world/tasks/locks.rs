@@ -63,6 +63,12 @@ impl Tasks {
         self.held_locks.iter().find(|lock| lock.address == address).map(|lock| lock.holder)
     }
 
+    /// Whether the running task holds a lock that is taken. For a timer callback, whose locks are
+    /// not recorded, that is so if no task holds it.
+    pub(crate) fn is_held_by_running_task(&self, address: usize) -> bool {
+        self.holder(address) == self.running_slot
+    }
+
     /// The cycle of tasks waiting for each other's locks that would form if the running task waited
     /// for the lock at `address`, if any. It begins with the running task, and each of its tasks
     /// waits for a lock that the next one holds.
