@@ -53,9 +53,12 @@ impl Releases {
         };
         for (id, member) in raft.other_members() {
             let not_yet = |why| SubmitError::NotYet { server: server_number(id, &member), why };
-            let member_fingerprints = match self.ask_readiness(&member, timeout) {
+            let member_fingerprints = match self.ask_readiness(raft, &member, timeout) {
                 Readiness::Ready(fingerprints) => fingerprints,
                 Readiness::Older(why) => return Err(not_yet(why)),
+                Readiness::Silent if raft.state().is_stopped() => {
+                    return Err(SubmitError::ShutDown);
+                }
                 Readiness::Silent => return Err(not_yet("it does not answer".to_owned())),
             };
 
@@ -68,11 +71,17 @@ impl Releases {
         Ok(old_fingerprints)
     }
 
-    /// Asks a member whether it can execute this server's release. Retries for up to `timeout`.
-    pub(super) fn ask_readiness(&self, member: &ClientEnd, timeout: Duration) -> Readiness {
+    /// Asks a member whether it can execute this server's release. Retries for up to `timeout`,
+    /// and only while `raft` runs.
+    pub(super) fn ask_readiness(
+        &self,
+        raft: &Raft,
+        member: &ClientEnd,
+        timeout: Duration,
+    ) -> Readiness {
         let began = labrt::now();
         let deadline = labrt::now() + timeout;
-        loop {
+        while !raft.state().is_stopped() {
             match member.call_within::<CanExecute>(ANSWER_TIMEOUT + began.elapsed(), &self.own) {
                 Ok(Ok(fingerprints)) => return Readiness::Ready(fingerprints),
                 Ok(Err(why)) => return Readiness::Older(why),
@@ -83,6 +92,7 @@ impl Releases {
                 Err(_) => return Readiness::Older("its build is older".to_owned()),
             }
         }
+        Readiness::Silent
     }
 }
 
