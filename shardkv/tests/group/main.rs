@@ -7,6 +7,13 @@
 #[path = "../../../rsm/tests/lab-extensions/load.rs"]
 mod load;
 mod overload;
+mod restarts_under_load;
+#[path = "../../../raft/tests/disk/same_disk.rs"]
+mod same_disk;
+#[path = "../../../rsm/tests/lab-extensions/same_disk_service.rs"]
+mod same_disk_service;
+#[path = "../../../kvraft/tests/lab-extensions/versioned_writer.rs"]
+mod versioned_writer;
 
 use kvapi::{Error, GetArgs, PutArgs, Version};
 use rsm::{Request as _, Snapshot as _};
