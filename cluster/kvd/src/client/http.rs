@@ -142,6 +142,11 @@ impl Connection {
 
 /// Connects to the first address of `server` that accepts the connection.
 fn connect(server: &str, timeout: Duration) -> io::Result<TcpStream> {
+    // etcdctl takes URLs. A lookup of one would fail too, but would blame the host's name.
+    if server.contains('/') {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "expected host:port, not a URL"));
+    }
+
     let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for address in server.to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, timeout) {
@@ -159,4 +164,17 @@ fn connect(server: &str, timeout: Duration) -> io::Result<TcpStream> {
 
 fn invalid_data(text: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_is_not_taken_for_the_name_of_a_host() {
+        for server in ["http://127.0.0.1:7001", "https://localhost:7001/", "127.0.0.1:7001/v3"] {
+            let error = connect(server, Duration::from_secs(1)).unwrap_err();
+            assert!(error.to_string().contains("expected host:port"), "{server}: {error}");
+        }
+    }
 }
