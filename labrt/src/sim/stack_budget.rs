@@ -158,18 +158,36 @@ mod tests {
         assert!(!may_grow(&budget, &shares[2]));
     }
 
+    /// Nor may the wait count once it is over, when the run goes on with its limits unused.
     #[test]
     fn the_watchdog_does_not_take_a_wait_for_stacks_for_a_hang() {
+        let budget = Budget::new(0);
         let config = Config::new(1);
         let progress = Progress::new();
-        progress.stack_share.is_waiting.store(true, Ordering::Relaxed);
+        let oldest_share = Arc::default();
+        let oldest_run = budget.register(&oldest_share);
+        let _watched_run = budget.register(&progress.stack_share);
 
         let mut watchdog = Watchdog::new(&config, &progress);
         let checks_in_an_hour =
             Duration::from_secs(3600).as_millis() / watchdog.interval().as_millis();
-        for _ in 0..checks_in_an_hour {
-            assert!(matches!(watchdog.check(), Verdict::KeepWaiting));
-        }
-        assert!(!progress.is_stop_requested());
+        let mut is_content = || matches!(watchdog.check(), Verdict::KeepWaiting);
+
+        let was_content_while_waiting = std::thread::scope(|scope| {
+            scope.spawn(|| budget.grow(&progress.stack_share));
+            let deadline = crate::now() + Duration::from_secs(30);
+            while !progress.stack_share.is_waiting() && crate::now() < deadline {
+                crate::sleep(Duration::from_millis(1));
+            }
+
+            let was_content = (0..checks_in_an_hour).all(|_| is_content());
+            drop(oldest_run); // this ends the wait
+            was_content
+        });
+        assert!(was_content_while_waiting);
+        assert!(is_content() && !progress.is_stop_requested());
+
+        // The excuse has ended with the wait, so a real hang is noticed again.
+        assert!(!(0..checks_in_an_hour).all(|_| is_content()));
     }
 }
