@@ -76,6 +76,8 @@ pub struct Proxy {
 /// each other, and no thread locks two of them at a time.
 struct Link {
     conditions: Mutex<Conditions>,
+    /// See [`Proxy::cut_at`].
+    cut_marker: Mutex<Option<String>>,
     target: Mutex<Option<SocketAddr>>,
     /// Both sockets of each connection, so that `reset` can close them. Their threads own them,
     /// so a connection that has ended takes no file descriptors.
@@ -105,6 +107,15 @@ impl Link {
         }
     }
 
+    /// Cuts the link from the caller if `bytes` contain the marker, which is then used up.
+    fn cut_if_marked(&self, bytes: &[u8]) {
+        let is_in_bytes = |marker: &mut String| String::from_utf8_lossy(bytes).contains(&**marker);
+        let found_marker = self.cut_marker.lock().unwrap().take_if(is_in_bytes);
+        if found_marker.is_some() {
+            self.conditions.lock().unwrap().cut_from_caller = true;
+        }
+    }
+
     fn wait_while_cut(&self, direction: Direction) {
         while self.is_cut(direction) {
             sleep(CUT_POLL_INTERVAL);
@@ -126,6 +137,7 @@ impl Proxy {
         let address = listener.local_addr().unwrap();
         let link = Arc::new(Link {
             conditions: Mutex::new(Conditions::default()),
+            cut_marker: Mutex::new(None),
             target: Mutex::new(None),
             open: Mutex::new(Vec::new()),
             silence: Mutex::default(),
@@ -145,6 +157,18 @@ impl Proxy {
     /// Changes the conditions, also for the connections that are open.
     pub fn set(&self, conditions: Conditions) {
         *self.link.conditions.lock().unwrap() = conditions;
+    }
+
+    /// Cuts the link from the caller just before a message with this text would pass. So a test can
+    /// lose a particular message, however late a busy machine sends it.
+    pub fn cut_at(&self, marker: &str) {
+        *self.link.cut_marker.lock().unwrap() = Some(marker.to_owned());
+    }
+
+    /// Changes back to a link without faults, and forgets the marker of [`cut_at`](Proxy::cut_at).
+    pub fn heal(&self) {
+        *self.link.cut_marker.lock().unwrap() = None;
+        self.set(Conditions::default());
     }
 
     /// The longest pause between two messages of the caller, since the
@@ -217,7 +241,10 @@ fn relay(link: &Link, from: Arc<TcpStream>, to: Arc<TcpStream>, direction: Direc
         let reaches_pause = (bytes_read..bytes_read + length).contains(&PAUSE_AFTER_BYTES);
         bytes_read += length;
         match direction {
-            Direction::FromCaller => link.end_silence(),
+            Direction::FromCaller => {
+                link.end_silence();
+                link.cut_if_marked(&buffer[..length]);
+            }
             Direction::ToCaller if reaches_pause => sleep(link.conditions().pause),
             Direction::ToCaller => {}
         }

@@ -3,64 +3,53 @@
 
 use std::time::Duration;
 
-use rig::is_installed;
+use rig::{Proxy, is_installed};
 
 use crate::http2::{self, field};
 use crate::servers::{Servers, etcdctl, printed, wait_until};
 
-/// Longer than a leader keeps leading without hearing from a majority.
-const FOLLOWER_PAUSE: Duration = Duration::from_millis(1500);
-
-/// What `etcdctl` has printed for two concurrent writes.
-struct Outputs {
-    put: String,
-    take_lock: String,
-}
-
-/// Puts `key` and creates `lock` while both followers are paused. The leader logs both writes, but
-/// steps down before it can tell their outcome.
-fn write_while_followers_pause(servers: &Servers, key: &str, lock: &str) -> Outputs {
+/// Runs `etcdctl` for a write to `key`, and returns what it has printed. The leader logs the write,
+/// but the very message that carries it cuts the leader off, so it cannot tell the outcome. The
+/// message arrives after `etcdctl` has ended.
+fn write_and_cut_off(
+    servers: &Servers,
+    proxies: &[Proxy],
+    key: &str,
+    words: &[&str],
+    input: &str,
+) -> String {
     let leader = servers.wait_for_leader();
-    let address = &servers.addresses[leader];
-    let signal_followers = |signal| {
-        for offset in [1, 2] {
-            servers.signal((leader + offset) % 3, signal);
-        }
-    };
-    // `etcdctl txn` reads a comparison and two branches, each ending with an empty line.
-    let create_if_absent = format!("create(\"{lock}\") = \"0\"\n\nput {lock} me\n\n\n");
+    for proxy in proxies {
+        proxy.cut_at(key);
+    }
+    let output = printed(etcdctl(&servers.addresses[leader], words, input));
 
-    signal_followers("STOP");
-    let put = etcdctl(address, &["put", key, "x"], "");
-    let take_lock = etcdctl(address, &["txn"], &create_if_absent);
-    labrt::sleep(FOLLOWER_PAUSE);
-    signal_followers("CONT");
-    Outputs { put: printed(put), take_lock: printed(take_lock) }
+    for proxy in proxies {
+        proxy.heal();
+    }
+    servers.wait_for_leader();
+    output
 }
 
-/// A repeated put would give its key version 2, and a repeated transaction would find its own lock.
+/// etcd's clients repeat a call that is `Unavailable`. A repeated put could give its key version 2,
+/// and a repeated transaction could find its own lock.
 #[test]
 fn etcdctl_repeats_no_write_with_an_unknown_outcome() {
     if !is_installed("etcdctl") {
         return;
     }
-    let servers = Servers::start(3);
+    let proxies = [Proxy::start(), Proxy::start(), Proxy::start()];
+    let servers = Servers::start_behind(&proxies);
 
-    // On a busy machine, the leader may step down before the calls arrive.
-    for round in 0..10 {
-        let key = format!("key-{round}");
-        let lock = format!("lock-{round}");
-        let Outputs { put, take_lock } = write_while_followers_pause(&servers, &key, &lock);
-
-        servers.wait_for_leader();
-        assert!(servers.version(&key) <= 1, "written twice: {put}");
-        assert!(!take_lock.contains("FAILURE"), "nobody else has taken the lock: {take_lock}");
-        if put.contains("may or may not take effect") {
-            assert!(put.contains("code = Unknown") && !put.contains("OK"), "{put}");
-            return;
-        }
+    // `etcdctl txn` reads a comparison and two branches, each ending with an empty line.
+    let create_if_absent = "create(\"the-lock\") = \"0\"\n\nput the-lock me\n\n\n";
+    let put: &[&str] = &["put", "the-key", "x"];
+    for (key, words, input) in [("the-key", put, ""), ("the-lock", &["txn"], create_if_absent)] {
+        let output = write_and_cut_off(&servers, &proxies, key, words, input);
+        assert!(output.contains("may or may not take effect"), "{output}");
+        assert!(output.contains("code = Unknown") && !output.contains("OK"), "{output}");
+        assert!(servers.version(key) <= 1, "written twice: {output}");
     }
-    panic!("no outcome was unknown");
 }
 
 /// Programs send their password even to a development cluster that needs none.

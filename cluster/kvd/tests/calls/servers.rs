@@ -6,6 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use kvd::client::{Client, base64, number};
+use rig::Proxy;
 use serde_json::{Value, json};
 
 /// The limit for every wait. It is generous, because the machine may be busy with other tests.
@@ -37,10 +38,32 @@ impl Servers {
                 rig.spawn(id, &mut kvd);
             }
         });
-        Servers {
-            addresses: rig.addresses[1..=count].iter().map(ToString::to_string).collect(),
-            rig,
-        }
+        Servers::of(rig, count)
+    }
+
+    /// Starts a server behind each proxy, through which only the other servers reach it, and waits
+    /// until one leads.
+    pub fn start_behind(proxies: &[Proxy]) -> Servers {
+        let member = |(proxy, id): (&Proxy, usize)| format!("{id}={}", proxy.address);
+        let members = proxies.iter().zip(1..).map(member).collect::<Vec<_>>().join(",");
+
+        let rig = rig::Servers::start("kvd-calls", TIMEOUT, |rig| {
+            for (proxy, id) in proxies.iter().zip(1..) {
+                proxy.set_target(rig.addresses[id]);
+                let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
+                kvd.args(["--id", &id.to_string(), "--cluster", &members]);
+                kvd.arg("--listen").arg(rig.addresses[id].to_string());
+                rig.spawn(id, kvd.arg("--data").arg(rig.data(id)));
+            }
+        });
+        let servers = Servers::of(rig, proxies.len());
+        servers.wait_for_leader();
+        servers
+    }
+
+    fn of(rig: rig::Servers, count: usize) -> Servers {
+        let addresses = rig.addresses[1..=count].iter().map(ToString::to_string).collect();
+        Servers { rig, addresses }
     }
 
     /// Repeats a call until it succeeds.
