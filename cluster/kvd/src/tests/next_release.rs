@@ -28,8 +28,10 @@ const SERVER_IDS: RangeInclusive<usize> = 1..=3;
 /// The environment variable that holds the options of a server process.
 const OPTIONS_VARIABLE: &str = "KVD_NEXT_RELEASE";
 
-/// The longest time for an election, a start or a refusal.
-const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest time for a start or a refusal. When a server first meets a type of the other build,
+/// it searches for that definition. An unoptimised build computes for seconds then, and the wait
+/// grows with the load of the machine.
+const STEP_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A write that takes longer than this shows that the machine is overloaded.
 const STALL_TIME: Duration = Duration::from_millis(100);
@@ -210,7 +212,9 @@ fn check_key_counts(cluster: &Cluster, written: &[u64]) {
         // `0` follows `/` in ASCII, so this range has exactly the keys of one writer.
         let [from, to] = ["/", "0"].map(|end| base64(format!("client {client}{end}")));
         let range = json!({ "key": from, "range_end": to, "count_only": true });
-        let found = reader.call("/v3/kv/range", &range).unwrap();
+        // A busy machine may cause an election at any time.
+        let read = || reader.call("/v3/kv/range", &range).ok();
+        let found = cluster.servers.wait_for("the number of keys", read);
         assert_eq!(number(&found["count"]), *written, "client {client}");
     }
 }
