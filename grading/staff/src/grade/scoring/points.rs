@@ -57,41 +57,67 @@ impl GradeFile {
         !self.rule_prices.contains_key(&finding.rule) && !finding.rule.is_mild()
     }
 
-    /// Gives the tests their points. If a safety violation has lowered them, returns the sentence
-    /// that explains how.
-    ///
-    /// Later parts build on earlier ones: with two leaders in a term, no log is safe. So a
-    /// violation costs points in the item where it occurred and in all later ones.
+    /// Gives the tests their points. If safety violations have lowered them, returns the sentences
+    /// that explain how, without the last full stop.
     pub fn award(&self, tests: &mut [Scored]) -> Option<String> {
         for test in &mut *tests {
             test.points = test.max_points * test.share;
         }
 
-        let violation = self.first_violation(tests)?;
-        for test in tests.iter_mut().filter(|test| test.item >= violation.item) {
-            test.points *= self.kept_after_violation;
+        let violations = self.charged_violations(tests);
+        if violations.is_empty() {
+            return None;
         }
-        let mut explanation = format!(
-            "{} broke a safety rule: {}. So {} and what builds on it keep {:.0} % of their points",
-            violation.test,
-            violation.message,
-            self.items[violation.item].tests,
-            100.0 * self.kept_after_violation
-        );
+        for test in &mut *tests {
+            if violations.iter().any(|violation| self.lowers(violation, test)) {
+                test.points *= self.kept_after_violation;
+            }
+        }
 
+        let sentences: Vec<String> =
+            violations.iter().map(|violation| self.explain(violation)).collect();
+        let mut explanation = sentences.join(". ");
         if cap_total(tests, self.cap_after_violation) {
             explanation += &format!(", and all together {:.0} %", 100.0 * self.cap_after_violation);
         }
         Some(explanation)
     }
 
-    /// The safety violation in the earliest item, among those that the course requires.
-    fn first_violation(&self, tests: &[Scored]) -> Option<Violation> {
-        tests
+    /// The first violation in each item that the course requires. If a violation spreads, the
+    /// earliest one already lowers the items of all others, so only that one is returned.
+    fn charged_violations(&self, tests: &[Scored]) -> Vec<Violation> {
+        let mut violations: Vec<Violation> = tests
             .iter()
             .filter(|test| !self.items[test.item].beyond_course)
             .filter_map(Violation::of)
-            .min_by_key(|violation| violation.item)
+            .collect();
+        violations.sort_by_key(|violation| violation.item);
+        violations.dedup_by_key(|violation| violation.item);
+
+        if self.violation_spreads {
+            violations.truncate(1);
+        }
+        violations
+    }
+
+    fn lowers(&self, violation: &Violation, test: &Scored) -> bool {
+        test.item == violation.item || (self.violation_spreads && test.item > violation.item)
+    }
+
+    /// Tells the student which tests a violation has lowered.
+    fn explain(&self, violation: &Violation) -> String {
+        let Violation { item, test, message } = violation;
+        let group = &self.items[*item].tests;
+        let lowered = if self.violation_spreads {
+            format!("{group} and what builds on it")
+        } else {
+            format!("the tests of its group, \"{group}\",")
+        };
+        let percent = 100.0 * self.kept_after_violation;
+        format!(
+            "{test} broke a safety rule: {message}. So {lowered} keep {percent:.0} % of their \
+             points"
+        )
     }
 
     /// Points that the findings cost. Each rule costs once.
@@ -138,8 +164,13 @@ fn cap_total(tests: &mut [Scored], max_fraction: f64) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use rand_xoshiro::Xoshiro256PlusPlus;
+    use rand_xoshiro::rand_core::{Rng as _, SeedableRng as _};
+
+    use super::super::grade_file::shipped_grade_files;
     use super::super::session::RunSpec;
     use super::*;
+    use crate::grade::output::report::POINTS_TOLERANCE;
 
     /// A run for each verdict. `unsafe` stands for a failure that violates safety.
     fn runs(verdicts: &[&str]) -> Vec<Graded> {
@@ -192,7 +223,7 @@ mod tests {
 
     /// A violation may show in only one run of a hundred, yet it is worse than a hundred slow runs.
     #[test]
-    fn a_broken_safety_rule_lowers_its_part_and_those_after_it() {
+    fn by_default_a_broken_safety_rule_lowers_its_part_and_those_after_it() {
         let grade_file = three_items("");
         let mut tests = [scored(2, &["pass"]), scored(1, &["pass", "fail"]), scored(0, &["fail"])];
         assert_eq!(grade_file.award(&mut tests), None);
@@ -201,7 +232,110 @@ mod tests {
         tests[1] = scored(1, &["pass", "unsafe"]);
         let explanation = grade_file.award(&mut tests).unwrap();
         assert!(explanation.contains("3b and what builds on it keep 40 %"));
+        assert_eq!(tests.each_ref().map(|test| test.points), [3.6, 3.6, 9.0]);
+
+        // A further violation in a later part changes nothing.
+        tests[0] = scored(2, &["unsafe"]);
+        assert_eq!(grade_file.award(&mut tests), Some(explanation));
         assert_eq!(tests.map(|test| test.points), [3.6, 3.6, 9.0]);
+    }
+
+    #[test]
+    fn a_violation_that_does_not_spread_lowers_its_own_item_once() {
+        let grade_file = three_items("broken_safety = 0.5\nviolation_spreads = false");
+        let violating = |item, name: &str| {
+            let mut test = Scored { test: name.to_owned(), ..scored(item, &["unsafe"]) };
+            test.runs[0].what = "two leaders".to_owned();
+            test
+        };
+        let mut tests = [
+            violating(2, "c_3c"),
+            violating(0, "a_3a"),
+            violating(0, "b_3a"),
+            scored(0, &["pass"]),
+            scored(1, &["pass"]),
+        ];
+
+        assert_eq!(
+            grade_file.award(&mut tests).unwrap(),
+            "a_3a broke a safety rule: two leaders. So the tests of its group, \"3a\", keep 50 % of \
+             their points. c_3c broke a safety rule: two leaders. So the tests of its group, \
+             \"3c\", keep 50 % of their points"
+        );
+        assert_eq!(tests.map(|test| test.points), [4.5, 4.5, 4.5, 4.5, 9.0]);
+    }
+
+    /// Three tests for each item, whose runs get their verdicts from `verdict`.
+    fn tests_of(grade_file: &GradeFile, mut verdict: impl FnMut() -> &'static str) -> Vec<Scored> {
+        const TESTS_PER_ITEM: u32 = 3;
+        let mut tests = Vec::new();
+        for (number, item) in grade_file.items.iter().enumerate() {
+            for _ in 0..TESTS_PER_ITEM {
+                let runs = runs(&[verdict(), verdict()]);
+                tests.push(Scored {
+                    item: number,
+                    max_points: item.points / f64::from(TESTS_PER_ITEM),
+                    share: item.earned_fraction(&runs, grade_file.kept_if_unrepeatable),
+                    runs,
+                    ..Scored::default()
+                });
+            }
+        }
+        tests
+    }
+
+    /// The points that each item gets for these tests.
+    fn points_by_item(grade_file: &GradeFile, mut tests: Vec<Scored>) -> Vec<f64> {
+        grade_file.award(&mut tests);
+        let mut points = vec![0.0; grade_file.items.len()];
+        for test in tests {
+            points[test.item] += test.points;
+        }
+        points
+    }
+
+    /// A student who deletes a part fails all its tests, and so gets rid of its violations. That
+    /// must not help any other item.
+    #[test]
+    fn under_the_shipped_files_failing_a_whole_item_never_raises_a_grade() {
+        for (name, grade_file) in shipped_grade_files() {
+            for seed in 1..=200 {
+                let mut random = Xoshiro256PlusPlus::seed_from_u64(seed);
+                let tests = tests_of(&grade_file, || match random.next_u64() % 10 {
+                    0 => "unsafe",
+                    1 => "fail",
+                    _ => "pass",
+                });
+                let points = points_by_item(&grade_file, tests.clone());
+
+                for failed_item in 0..grade_file.items.len() {
+                    let mut worse = tests.clone();
+                    for test in worse.iter_mut().filter(|test| test.item == failed_item) {
+                        test.runs = runs(&["fail", "fail"]);
+                        test.share = 0.0;
+                    }
+
+                    let mut expected = points.clone();
+                    expected[failed_item] = 0.0;
+                    assert_eq!(points_by_item(&grade_file, worse), expected, "{name}, seed {seed}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn under_the_shipped_files_an_item_with_a_violation_keeps_70_percent() {
+        for (name, grade_file) in shipped_grade_files() {
+            let mut tests = tests_of(&grade_file, || "pass");
+            for test in &mut tests {
+                test.runs[0].broke_safety = true;
+            }
+
+            for (item, points) in grade_file.items.iter().zip(points_by_item(&grade_file, tests)) {
+                let kept = if item.beyond_course { 1.0 } else { 0.7 };
+                assert!((points - kept * item.points).abs() < POINTS_TOLERANCE, "{name}: {points}");
+            }
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@
 
 use super::grade_file::GradeFile;
 use super::sandbox::Limits;
+use crate::grade::output::report::POINTS_TOLERANCE;
 
 /// The solution of lab 2 passes with 256 MB and 3 processes, but fails with 128 MB or 2 processes.
 /// The stacks of simulated tasks count as memory, and threads count as processes.
@@ -13,6 +14,7 @@ const MIN_LIMITS: Limits =
 /// A line for each doubtful setting.
 pub fn warnings(grade_file: &GradeFile) -> Vec<String> {
     let mut warnings = price_warnings(grade_file);
+    warnings.extend(cap_warning(grade_file));
     warnings.extend(limit_warnings(&grade_file.limits));
     warnings
 }
@@ -33,6 +35,25 @@ fn price_warnings(grade_file: &GradeFile) -> Vec<String> {
         ));
     }
     warnings
+}
+
+/// Warns if the other items are worth more than the cap after a violation in one item. The example
+/// is the last such item, because a student can leave it out without harming the earlier ones.
+fn cap_warning(grade_file: &GradeFile) -> Option<String> {
+    let cap = grade_file.cap_after_violation;
+    let max_points = grade_file.max_points();
+    let capped_points = cap * max_points;
+    let item = grade_file.items.iter().rfind(|item| {
+        !item.beyond_course && max_points - item.points > capped_points + POINTS_TOLERANCE
+    })?;
+
+    Some(format!(
+        "The grade file has `unsafe_most = {cap}`, so it pays to leave out work: a safety \
+         violation in {:?} leaves at most {capped_points:.2} points, while failing all of that \
+         item leaves up to {:.2}. Remove the setting, and grade again with --new.",
+        item.tests,
+        max_points - item.points
+    ))
 }
 
 fn limit_warnings(limits: &Limits) -> Vec<String> {
@@ -60,6 +81,7 @@ fn limit_warnings(limits: &Limits) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::grade_file::shipped_grade_files;
     use super::*;
 
     fn warnings_for(table: &str, setting: &str) -> Vec<String> {
@@ -81,6 +103,30 @@ mod tests {
         ] {
             let warnings = warnings_for(table, setting);
             assert!(warnings.len() == 1 && warnings[0].contains(setting), "{warnings:?}");
+        }
+    }
+
+    #[test]
+    fn a_cap_gets_a_warning_if_leaving_out_an_item_earns_more() {
+        let warnings_under = |cap: f64, setting_of_3b: &str| {
+            let text = format!(
+                "title = 'x'\nunsafe_most = {cap}\n[[item]]\ntests = '3a'\npoints = 70\n\
+                 [[item]]\ntests = '3b'\npoints = 30\n{setting_of_3b}"
+            );
+            warnings(&GradeFile::parse(&text).unwrap()).concat()
+        };
+
+        let warning = warnings_under(0.45, "");
+        assert!(warning.contains("in \"3b\" leaves at most 45.00 points"), "{warning}");
+        assert!(warning.contains("leaves up to 70.00"), "{warning}");
+        assert_eq!(warnings_under(0.7, ""), "");
+        assert_eq!(warnings_under(0.45, "beyond_course = true"), "");
+    }
+
+    #[test]
+    fn the_shipped_files_get_no_warning() {
+        for (name, grade_file) in shipped_grade_files() {
+            assert_eq!(warnings(&grade_file).concat(), "", "{name}");
         }
     }
 

@@ -144,7 +144,7 @@ pub struct Report {
     pub members: Vec<String>,
 
     // The detailed results.
-    /// How a broken safety rule has lowered the points; empty if none was broken.
+    /// How broken safety rules have lowered the points; empty if none was broken.
     pub safety: String,
     /// The places where the source breaks a rule.
     pub findings: Vec<Finding>,
