@@ -31,11 +31,15 @@ impl Report {
     }
 
     /// One line for each difference from an earlier grading of the same files. Normally there is
-    /// none.
+    /// none. Another release or grade file may add tests and runs, so tests are matched by their
+    /// names, and runs by their seeds.
     pub fn differences(&self, before: &Report) -> String {
         let mut text = String::new();
-        for (new, old) in self.tests.iter().zip(&before.tests) {
-            text += &changed_verdicts(old, new);
+        for new in &self.tests {
+            let is_same_test = |old: &&Scored| old.package == new.package && old.test == new.test;
+            if let Some(old) = before.tests.iter().find(is_same_test) {
+                text += &changed_verdicts(old, new);
+            }
         }
 
         if (self.points - before.points).abs() > POINTS_TOLERANCE || self.status != before.status {
@@ -105,9 +109,11 @@ impl Report {
 /// A line for each seed under which a test now has another verdict.
 fn changed_verdicts(old: &Scored, new: &Scored) -> String {
     let mut text = String::new();
-    for (new_run, old_run) in new.runs.iter().zip(&old.runs) {
-        let seed = old_run.spec.seed;
-        if new_run.spec.seed == seed && new_run.verdict != old_run.verdict {
+    for new_run in &new.runs {
+        let seed = new_run.spec.seed;
+        if let Some(old_run) = old.runs.iter().find(|old_run| old_run.spec.seed == seed)
+            && new_run.verdict != old_run.verdict
+        {
             let _ = writeln!(
                 text,
                 "  {} seed {seed}: {} before, and now {}",

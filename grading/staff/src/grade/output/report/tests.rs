@@ -76,6 +76,25 @@ fn a_second_grading_names_what_differs() {
 }
 
 #[test]
+fn gradings_are_compared_by_the_names_of_tests_and_the_seeds_of_runs() {
+    let before = report();
+    let old_test = &before.tests[0];
+    let mut passing = old_test.clone();
+    for run in &mut passing.runs {
+        run.verdict = "pass".to_owned();
+    }
+
+    let added = Scored { test: "added_3a".to_owned(), ..passing.clone() };
+    let namesake = Scored { package: "rsm".to_owned(), ..passing.clone() };
+    let after = Report { tests: vec![added, namesake, old_test.clone()], ..before.clone() };
+    assert_eq!(after.differences(&before), "");
+
+    passing.runs.remove(0);
+    let after = Report { tests: vec![passing], ..before.clone() };
+    assert_eq!(after.differences(&before), "  re_election_3a seed 2: fail before, and now pass\n");
+}
+
+#[test]
 fn names_and_reports_are_only_text() {
     let report = report();
     for text in [page(&report), junit(&report)] {
