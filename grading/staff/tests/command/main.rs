@@ -42,6 +42,8 @@ mod platforms;
 #[cfg(unix)]
 mod random_histories;
 #[cfg(unix)]
+mod regraded;
+#[cfg(unix)]
 mod repository;
 #[cfg(unix)]
 mod sequences;

@@ -14,6 +14,7 @@ mod class_table;
 mod other_work;
 mod outdated;
 mod platform;
+mod regraded;
 mod remarks;
 mod totals;
 
@@ -147,6 +148,7 @@ impl Lists<'_> {
 
         update_pages(&class, &changes, results)?;
         remarks.extend(remarks::changed_grades(results));
+        remarks.extend(self.regraded(results, &dues));
         // Looking at all uploads of the term is too slow to repeat after each submission.
         match progress {
             Progress::Grading => remarks.push(remarks::STILL_GRADING.to_owned()),

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 
 use super::files::{Grading, REPORT, copy_grading, migrate_legacy_grading, read_report};
-use super::work::Work;
+use super::work::{Work, outline};
 use crate::grade::lateness::arrival::Arrival;
 use crate::grade::lateness::calendar::Moment;
 use crate::grade::lateness::due::Due;
@@ -31,6 +31,8 @@ pub struct Counted {
     pub later_failure: Option<Report>,
     /// The work of all gradings of the submission, including this one.
     pub known_work: Vec<Work>,
+    /// The [outlines](Counted::outline) of the gradings that have counted before this one, oldest first.
+    pub superseded: Vec<Report>,
     /// The folder with the files of `report`.
     source: PathBuf,
     /// [`Report::standing`] when it was graded, to detect a change.
@@ -51,6 +53,7 @@ impl Counted {
             newest_number: number,
             later_failure: None,
             known_work: Vec::new(),
+            superseded: Vec::new(),
             source,
             differs_from_source: false,
         }
@@ -60,16 +63,31 @@ impl Counted {
     pub(super) fn among(gradings: Vec<Grading>) -> Result<Option<Counted>> {
         let mut counted: Option<Counted> = None;
         let mut known_work = Vec::new();
+        let mut superseded = Vec::new();
         for Grading { number, folder, .. } in gradings {
             let Some(report) = read_report::<Report>(&folder)? else { continue };
             let earlier_sets = by_hand::read_earlier_sets(&folder);
             Work::add_grading(&mut known_work, number, &report, earlier_sets.as_deref());
             match &mut counted {
                 Some(earlier) if earlier.outranks(&report) => earlier.record_later(number, report),
-                _ => counted = Some(Counted::new(report, number, folder)),
+                _ => {
+                    let replaced = counted.replace(Counted::new(report, number, folder));
+                    superseded.extend(replaced.map(|replaced| replaced.outline()));
+                }
             }
         }
-        Ok(counted.map(|counted| Counted { known_work, ..counted }))
+        Ok(counted.map(|counted| Counted { known_work, superseded, ..counted }))
+    }
+
+    /// The report without its tests, but with its points and the hashes of its versions.
+    fn outline(&self) -> Report {
+        let report = &self.report;
+        Report {
+            points: report.points,
+            digest: report.digest.clone(),
+            versions: report.versions.clone(),
+            ..outline(report)
+        }
     }
 
     /// Whether this grading still counts after a `later` one, because only this one is complete.

@@ -72,7 +72,7 @@ impl Work {
 }
 
 /// See [`Work::report`]. The tests of all gradings of a class would take too much memory.
-fn outline(report: &Report) -> Report {
+pub(super) fn outline(report: &Report) -> Report {
     Report {
         title: report.title.clone(),
         name: report.name.clone(),
