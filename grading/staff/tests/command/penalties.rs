@@ -223,3 +223,51 @@ fn local_times_follow_a_corrected_time_zone() {
         assert_eq!(course.outcome("ada@x").late_days, 0, "{zone}");
     }
 }
+
+/// Ada's upload is graded as if an earlier release had read the roster's time `written` as the
+/// morning before the deadline.
+fn grade_with_misread_time(written: &str) -> Course {
+    const AS_READ: &str = "2040-01-15 11:30";
+    let course = grade_moodle_upload("x", AS_READ);
+    course.pretend_graded("ada@x", 100.0);
+    for file in ["roster.csv", "out/ada@x/runs/1/report.json"] {
+        course.write(file, course.read(file).replace(AS_READ, written));
+    }
+    course.replace_in_term("23:59", "18:00");
+    course
+}
+
+/// Release 0.1.14 skipped the word for PM, which made Ada punctual.
+#[test]
+fn a_time_that_an_earlier_release_has_misread_is_listed_until_the_staff_supplies_it() {
+    const WRITTEN: &str = "2040/01/15 下午 11:30";
+    let course = grade_with_misread_time(WRITTEN);
+    let is_listed = || {
+        course.update_tables();
+        course.notes("ada@x").contains("is not understood")
+    };
+    assert!(is_listed());
+
+    let term = course.read("term.toml");
+    course.write("term.toml", format!("{term}arrived = {{ 'ada@x' = 2040-01-15T23:30:00Z }}"));
+    assert!(!is_listed());
+    assert_eq!(course.outcome("ada@x").late_days, 1);
+    course.write("term.toml", term);
+
+    // The grader then treats it like any other time that has changed in the roster.
+    course.write("roster.csv", course.read("roster.csv").replace(WRITTEN, "2040-01-15 23:30"));
+    assert!(!is_listed());
+    assert!(course.needs_a_look().contains("$ cargo lab grade"), "{}", course.needs_a_look());
+}
+
+/// The second time can be read today, but release 0.1.14 took its weekday for the month.
+#[test]
+fn a_misread_time_is_listed_even_if_the_roster_no_longer_has_it() {
+    for written in ["2040/01/15 下午 11:30", "2 oct 2040 (mar) 11:30"] {
+        let course = grade_with_misread_time(written);
+        course.write("roster.csv", course.read("roster.csv").replace(written, ""));
+
+        course.update_tables();
+        assert!(course.notes("ada@x").contains("is not understood"), "{written}");
+    }
+}

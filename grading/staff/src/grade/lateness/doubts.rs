@@ -1,13 +1,14 @@
 //! Notes that question whether a submission was really as late as we have computed.
 //!
 //! The staff may have granted an extension on the learning platform and forgotten to enter it in
-//! the term file, or mistyped the deadline, or a change of the clocks may have cost the student a
-//! day. The penalty stands, but the note tells the staff how to correct it. Times are in seconds
-//! since 1970.
+//! the term file, or mistyped the deadline. A change of the clocks may have cost the student a day,
+//! or an earlier release may have misread the time. The penalty stands, but the note tells the
+//! staff how to correct it. Times are in seconds since 1970.
 
 use super::arrival::Arrival;
 use super::calendar::{DAY, HOUR, Moment, clocks_may_go_back};
 use super::due::Due;
+use super::state_text;
 use crate::grade::output::notes::{count, with_advice};
 use crate::grade::output::report::Report;
 use crate::grade::students::names::Label;
@@ -26,7 +27,37 @@ pub(super) fn doubts_about_lateness(
     let mut notes = Vec::from_iter(platform_counts_fewer_days(report, due, arrival, latest));
     notes.extend(platform_counts_more_days(report, due, arrival, latest));
     notes.extend(times.find_map(|time| daylight_saving_note(time, due)));
+    notes.extend(misread_time_note(report, due, arrival));
     notes
+}
+
+/// A note if the saved time no longer follows from its text. For example, release 0.1.14 skipped
+/// unknown words, and so read `下午 11:30` as 11:30 instead of 23:30.
+fn misread_time_note(report: &Report, due: &Due, arrival: &Arrival) -> Option<String> {
+    // The staff's time overrides the saved one, and git states its times in seconds. A time that
+    // the roster has now is compared with the saved one when the inputs are checked.
+    if due.arrived.is_some() || state_text::is_commit(&report.state) || arrival.time.is_some() {
+        return None;
+    }
+
+    let sent = report.sent.as_ref()?;
+    let is_misread = match Moment::parse(&sent.text, due.zone) {
+        Some(time) => due.days_late(time.seconds) != due.days_late(sent.seconds),
+        // A text such as "600 s after the deadline" is our own, and has no time of day.
+        None => sent.text.contains(':'),
+    };
+    if !is_misread {
+        return None;
+    }
+
+    let note = format!(
+        "The time \"{}\" is not understood as it was when this was graded, so the late days and \
+         the penalty may be wrong.",
+        sent.text
+    );
+    let advice = "write it as 2026-10-09 23:59 in the roster, or enter it under `arrived` in the \
+                  term file";
+    Some(with_advice(&note, advice))
 }
 
 /// A note if the platform seems to have granted an extension that the term file lacks.
