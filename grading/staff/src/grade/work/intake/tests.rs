@@ -12,6 +12,7 @@ use anyhow::Result;
 use handout::Plan;
 use lab::rules::Rule;
 use tempfile::{NamedTempFile, TempDir};
+use zip::ZipArchive;
 use zip::write::SimpleFileOptions;
 
 use super::entries::{Content, Entries, unpack};
@@ -46,6 +47,41 @@ fn zip_of(files: &[File]) -> Vec<u8> {
         zip.write_all(bytes).unwrap();
     }
     zip.finish().unwrap().into_inner()
+}
+
+/// Packs a ZIP64 archive, whose central directory has the positions of the files in ZIP64 fields,
+/// after `large_sizes` of each file's two sizes. The crate `zip` writes these only beyond 4 GB.
+fn zip64_of(files: &[File], large_sizes: usize) -> Vec<u8> {
+    // The offsets are those of sections 4.3.12 and 4.3.16 of the ZIP specification.
+    const RECORD_BYTES: usize = 46;
+    const UNCOMPRESSED_AND_COMPRESSED_SIZE: [usize; 2] = [24, 20];
+    const POSITION: usize = 42;
+    const EXTRA_LENGTH: usize = 30;
+    const END_BYTES: usize = 22;
+    const DIRECTORY_LENGTH_IN_END: usize = 12;
+    /// An extra field of another kind, with two bytes of data.
+    const OTHER_FIELD: [u8; 6] = [0xfe, 0xca, 2, 0, 1, 0];
+
+    let plain = zip_of(files);
+    let directory_start = ZipArchive::new(Cursor::new(&plain)).unwrap().central_directory_start();
+    let (contents, mut rest) = plain.split_at(directory_start as usize);
+
+    let mut directory = Vec::new();
+    for (name, _) in files {
+        let mut record = rest.split_off(..RECORD_BYTES + name.len()).unwrap().to_vec();
+        let mut values = Vec::new();
+        for &offset in UNCOMPRESSED_AND_COMPRESSED_SIZE[..large_sizes].iter().chain(&[POSITION]) {
+            values.extend(record.splice(offset..offset + 4, [0xff; 4]).chain([0; 4]));
+        }
+
+        let extra = [&OTHER_FIELD[..], &[1, 0, values.len() as u8, 0], &values].concat();
+        record[EXTRA_LENGTH] = extra.len() as u8;
+        directory.extend([record, extra].concat());
+    }
+
+    let mut end: [u8; END_BYTES] = rest.try_into().unwrap();
+    end[DIRECTORY_LENGTH_IN_END..][..4].copy_from_slice(&(directory.len() as u32).to_le_bytes());
+    [contents, &directory, &end].concat()
 }
 
 /// Packs a tar archive. A file with the content `-> name` becomes a hard link to `name`.
@@ -118,6 +154,13 @@ fn zip_tar_and_gzip_are_read() {
     assert_read(&zip_of(&IN_LABS));
     assert_read(&tar_of(&IN_LABS));
     assert_read(&gzip_of(&tar_of(&IN_LABS)));
+}
+
+#[test]
+fn zip64_is_read_whichever_values_its_fields_have() {
+    for large_sizes in 0..=2 {
+        assert_read(&zip64_of(&IN_LABS, large_sizes));
+    }
 }
 
 #[test]
@@ -248,6 +291,7 @@ fn an_archive_with_a_flipped_bit_is_refused_or_read_exactly() {
     let (first_file, rest) = tar.split_at(1024);
     let archives = [
         ("zip", zip_of(&files)),
+        ("zip64", zip64_of(&files, 2)),
         ("padded gzip", [&gzip[..], &[0; 8]].concat()),
         ("two gzip members", [gzip_of(first_file), gzip_of(rest)].concat()),
         ("gzip", gzip),
