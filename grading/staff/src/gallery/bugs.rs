@@ -20,7 +20,7 @@
 //! name systems or people with this bug. An optional line `part: 3a` marks a mistake that the guide
 //! to part 3A warns about; only that part's tests then run on the bug. An optional line
 //! `harm: safety` marks a bug that can break Raft's safety or linearizability, which the tests must
-//! catch without luck. Lines with `#` are comments.
+//! catch without luck and count as a violation. Lines with `#` are comments.
 
 use std::path::Path;
 
