@@ -77,9 +77,8 @@ pub fn summarise(trials: &[Trial]) -> Result<bool> {
         println!("{line}");
     }
 
-    for (kind, name) in
-        [(Kind::Bug, "bugs that harm safety"), (Kind::Harmless, "harmless variants")]
-    {
+    let kinds = [(Kind::Bug, "bugs that harm safety"), (Kind::Harmless, "harmless variants")];
+    for (kind, name) in kinds {
         let of_kind = || trials.iter().filter(|trial| trial.bug.kind == kind);
         let flagged = of_kind().filter(|trial| trial.flagged_by.is_some()).count();
         println!("{flagged} of {} {name} are flagged.", of_kind().count());

@@ -100,6 +100,7 @@ impl GradeFile {
         violations
     }
 
+    /// Whether a violation reduces the points of this test.
     fn lowers(&self, violation: &Violation, test: &Scored) -> bool {
         test.item == violation.item || (self.violation_spreads && test.item > violation.item)
     }
@@ -258,9 +259,10 @@ mod tests {
 
         assert_eq!(
             grade_file.award(&mut tests).unwrap(),
-            "a_3a broke a safety rule: two leaders. So the tests of its group, \"3a\", keep 50 % of \
-             their points. c_3c broke a safety rule: two leaders. So the tests of its group, \
-             \"3c\", keep 50 % of their points"
+            "a_3a broke a safety rule: two leaders. \
+             So the tests of its group, \"3a\", keep 50 % of their points. \
+             c_3c broke a safety rule: two leaders. \
+             So the tests of its group, \"3c\", keep 50 % of their points"
         );
         assert_eq!(tests.map(|test| test.points), [4.5, 4.5, 4.5, 4.5, 9.0]);
     }

@@ -31,7 +31,7 @@ pub struct Counted {
     pub later_failure: Option<Report>,
     /// The work of all gradings of the submission, including this one.
     pub known_work: Vec<Work>,
-    /// The [outlines](Counted::outline) of the gradings that have counted before this one, oldest first.
+    /// The [outlines](Counted::outline) of the gradings that have counted before, oldest first.
     pub superseded: Vec<Report>,
     /// The folder with the files of `report`.
     source: PathBuf,
