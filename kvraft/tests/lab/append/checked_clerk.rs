@@ -1,5 +1,5 @@
 //! The clerk of the tests of KV3A and KV3B, which checks how long each call waits: for one server,
-//! and before it returns (KV3A, requirements 7 and 8). A broken rule has the test's [`Penalty`].
+//! and before it returns (KV3A, requirements 4 and 5). A broken rule has the test's [`Penalty`].
 
 use std::time::Duration;
 

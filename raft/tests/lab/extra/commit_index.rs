@@ -161,7 +161,7 @@ fn repair_the_end_of_a_long_log(fixture: &Fixture) -> Option<()> {
 }
 
 /// Like the previous test, with a wrong entry directly after a snapshot, or a little later. The
-/// conflicting term reaches back into the snapshots of both servers (3D, requirement 9).
+/// conflicting term reaches back into the snapshots of both servers (3D, requirement 8).
 ///
 /// Catches: a search for the start of that term that takes an index for a position, or that runs
 /// past the start of the log.

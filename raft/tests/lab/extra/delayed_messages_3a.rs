@@ -41,7 +41,7 @@ fn heartbeats_do_not_wait_for_blocked_calls_3a() {
 }
 
 /// A candidate is cut off, so its calls block for up to 7 s. It must keep timing out, or a group
-/// whose votes were split would have no leader within 5 s (requirements 1 and 9).
+/// whose votes were split would have no leader within 5 s (requirements 1 and 7).
 ///
 /// Catches: an election timer that waits for the replies to RequestVote.
 #[test]

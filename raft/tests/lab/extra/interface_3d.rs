@@ -153,7 +153,7 @@ fn find_state_that_stays_large(fixture: &Fixture) -> Option<usize> {
 }
 
 /// A service passes a snapshot that Raft's own covers, as it can when the leader's snapshot has
-/// overtaken it (requirement 2). The checks of every test notice if the saved snapshot shrinks.
+/// overtaken it (requirement 1). The checks of every test notice if the saved snapshot shrinks.
 ///
 /// Catches: a `snapshot` that takes every index for a new one.
 #[test]
@@ -177,7 +177,7 @@ fn a_covered_snapshot_is_ignored_3d() {
     });
 }
 
-/// All servers have a large snapshot, and nothing happens (3B, requirement 11).
+/// All servers have a large snapshot, and nothing happens (3B, requirement 10).
 ///
 /// Catches: a leader that keeps sending its snapshot to followers that do not need it.
 #[test]

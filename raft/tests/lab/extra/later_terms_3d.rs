@@ -117,7 +117,7 @@ fn send_snapshot_into_a_later_term(fixture: &Fixture) -> Option<()> {
 
 /// A leader is deposed while its tasks are stalled, and one of them is about to send a snapshot.
 /// That request must not go out with the new term, which the server has not won (3A, requirement
-/// 6).
+/// 5).
 ///
 /// Catches: a task that reads the term for its InstallSnapshot without checking the role again.
 #[test]
