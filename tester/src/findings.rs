@@ -5,12 +5,15 @@
 //! | method | the run continues | it can still pass |
 //! |---|---|---|
 //! | `hint` | yes | yes |
-//! | `record` | yes | yes, with a warning |
+//! | `warn`, `record` | yes | yes, with a warning |
 //! | `record_violation` | yes | no |
 //! | `fail` | no | no |
 //!
 //! The *grader*, which scores a student's lab, treats a broken safety rule (a wrong answer) more
 //! severely than other failures (no answer), so a failure also says which of the two it is.
+//!
+//! The tests that come with a handout are lenient. If all of them check a rule that does not
+//! concern safety, only those that `enforce` it fail, and the others warn.
 
 use std::sync::Arc;
 
@@ -55,14 +58,28 @@ impl Findings {
     }
 
     /// Like [`record`](Findings::record), for a safety rule. The run continues, so that the test's
-    /// own checks see the consequences, but it fails at its end even if they all pass. Only the
-    /// grader treats it as a warning, so that one mistake does not cost points in every later part.
+    /// own checks see the consequences, but it fails at its end even if they all pass. The
+    /// failure violates safety unless the finding is [`not_safety`](Finding::not_safety).
     pub fn record_violation(&self, finding: Finding) {
         self.run.record_violation(&finding);
     }
 
-    /// Records a broken rule, and fails the run as "invariant broken". The grader caps the whole
-    /// grade for that, unless the finding is [`not_safety`](Finding::not_safety).
+    /// Records a broken rule that is no sign of a coming failure. Unlike a finding of
+    /// [`record`](Findings::record), it follows the report of a failure instead of leading it.
+    #[doc(hidden)]
+    pub fn warn(&self, finding: Finding) {
+        self.run.warn(&finding);
+    }
+
+    /// Declares that the test is about this rule, which every test checks. In a handout, the other
+    /// provided tests only warn if it is broken.
+    #[doc(hidden)]
+    pub fn enforce(&self, rule: &'static str) {
+        self.run.enforce(rule);
+    }
+
+    /// Records a broken rule, and fails the run as "invariant broken". That violates safety,
+    /// unless the finding is [`not_safety`](Finding::not_safety).
     ///
     /// # Panics
     /// Always. This ends the calling task, and in a simulation the run.

@@ -5,9 +5,8 @@
 //! passes, the finding is a warning. So a finding changes neither the verdict nor the kind of
 //! failure, on which grades depend.
 //!
-//! A *violation* is a finding about a safety rule. A run with a violation fails even if all its
-//! checks pass. Only the grader treats it as a warning, because the mistake has usually cost points
-//! in an earlier part already.
+//! A *violation* is a finding with which a run fails even if all its checks pass. A mere
+//! [`Warning`] is the opposite: it is no sign of a coming failure, so in a report it comes last.
 //!
 //! A *hint* is a guess at the cause. It has a line of its own, which begins with `hint:`.
 //!
@@ -19,6 +18,7 @@ mod notes;
 use std::fmt;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use view::explain::Topic;
 use view::text::one_line;
 
@@ -72,7 +72,7 @@ impl Finding {
 
     /// Says that the rule is about progress, timing, sizes or a detail of an interface: breaking it
     /// loses no data and gives nobody a wrong value. A run that fails with such a finding costs
-    /// only the points of its test, whereas a broken safety rule caps the whole grade.
+    /// only the points of its test, whereas a broken safety rule costs more.
     pub fn not_safety(mut self) -> Finding {
         self.is_safety = false;
         self
@@ -193,6 +193,22 @@ impl Finding {
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&broken_rule(&self.observed, self.rule))
+    }
+}
+
+/// A broken rule that has not failed its run.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Warning {
+    /// The rule. Warnings about the same rule are of one kind.
+    pub rule: String,
+    /// The line that is printed, which begins with `warning:`.
+    pub line: String,
+}
+
+impl Warning {
+    pub fn of(finding: &Finding) -> Warning {
+        Warning { rule: finding.rule.to_owned(), line: one_line(&format!("warning: {finding}")) }
     }
 }
 

@@ -10,6 +10,7 @@ use std::io;
 
 use labrt::sim::FailureKind;
 
+use crate::finding::Finding;
 use crate::judgement::Judgement;
 use crate::protocol::{Line, Order};
 use crate::run::Case;
@@ -30,9 +31,10 @@ pub(crate) fn serve(case: Case<'_>) -> io::Result<Judgement> {
         grader.send(&nonce, &Line::RunBegan(seed))?;
         let (outcome, mut record) = run_seed(case, Backend::Sim, seed, twice);
         judgement.count(&outcome);
-        // The report's first line may be a finding, which has not cost the points, so send the
-        // failed check instead.
-        record.what = outcome.failed_check.clone().or(record.what);
+        // The report's first line may be a finding, which has not cost the points, so send
+        // what has: a violation of safety, or else the failed check.
+        let violation = outcome.notes().safety_violation().map(Finding::to_string);
+        record.what = violation.or(outcome.failed_check.clone()).or(record.what);
         grader.send(&nonce, &Line::RunEnded(Box::new(record)))?;
         last_nonce = nonce;
 

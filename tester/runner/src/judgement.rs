@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::cause::Failed;
+use crate::finding::Warning;
 use crate::outcome::Outcome;
 
 /// Whether a test passed, and its output.
@@ -25,6 +26,8 @@ pub struct Judgement {
     pub time: Duration,
     /// Whether a run has burned seconds of CPU time without making progress.
     pub(crate) is_hung: bool,
+    /// The first warning of each kind, from all runs.
+    pub(crate) warnings: Vec<Warning>,
 }
 
 impl Judgement {
@@ -41,6 +44,11 @@ impl Judgement {
         self.rpcs += outcome.rpcs;
         self.time += outcome.time;
         self.is_hung |= outcome.is_hung();
+        for warning in &outcome.warnings {
+            if self.warnings.iter().all(|known| known.rule != warning.rule) {
+                self.warnings.push(warning.clone());
+            }
+        }
     }
 
     /// Fails the test and adds a line at the top of its output.

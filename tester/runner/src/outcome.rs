@@ -17,7 +17,7 @@ use labrt::sim::FailureKind;
 
 use crate::cause::Cause;
 use crate::evidence::HeldLock;
-use crate::finding::{HINT, Notes};
+use crate::finding::{HINT, Notes, Warning};
 use crate::protocol::RunRecord;
 use crate::record::Run;
 use crate::settings::Backend;
@@ -116,6 +116,8 @@ pub struct Outcome {
 
     /// What the test has recorded while it ran.
     pub(crate) run: Arc<Run>,
+    /// The warnings that the output or the report ends with.
+    pub(crate) warnings: Vec<Warning>,
     /// The failure in one line, for the grader. Unlike the report, it never begins with a finding.
     pub(crate) failed_check: Option<String>,
     /// Whether the run has reached a `todo!`.
@@ -182,16 +184,23 @@ impl Outcome {
         crate::target::folder_of(test.name(), &self.name())
     }
 
-    /// Whether the run has failed by breaking a safety rule.
+    /// Whether the run has failed, and has broken a safety rule: in the check that has ended it, or
+    /// in a violation that it has recorded on the way.
     #[doc(hidden)]
     pub fn broke_safety(&self) -> bool {
         let Verdict::Fail(report) = &self.verdict else { return false };
-        if let Some(declared_by_check) = self.run.record.lock().concerns_safety {
+        let record = self.run.record.lock();
+        if record.notes.safety_violation().is_some() {
+            return true;
+        }
+        if let Some(declared_by_check) = record.concerns_safety {
             return declared_by_check;
         }
 
+        let has_broken_invariant =
+            self.failure.as_ref().is_some_and(|failure| failure.kind == FailureKind::Breach);
         let has_voted_twice = self.failed_check.as_ref().unwrap_or(report).contains(SECOND_VOTE);
-        self.kind == Some(FailureKind::Breach) || has_voted_twice
+        has_broken_invariant || has_voted_twice
     }
 
     /// The summary that tools get as JSON. The fields about a second run are left empty.

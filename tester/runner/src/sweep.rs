@@ -48,6 +48,7 @@ struct Progress {
 struct FailureSummary {
     cause: Cause,
     specificity: Specificity,
+    broke_safety: bool,
     /// The verdict and the first line of the report.
     line: String,
 }
@@ -87,6 +88,7 @@ impl Progress {
         let summary = FailureSummary {
             cause: cause(&outcome),
             specificity: specificity(&outcome),
+            broke_safety: outcome.broke_safety(),
             line: format!("{}: {first_line}", outcome.verdict.word()),
         };
         self.failures.insert(seed, summary);
@@ -162,6 +164,9 @@ fn summarise(case: Case<'_>, count: u64, wall: Duration, progress: Progress) -> 
         // The lowest seed is in the first group, which gets the full report but keeps its seeds.
         groups[0] = Failed { seeds: std::mem::take(&mut groups[0].seeds), ..description.failed };
     } else {
+        text.extend(
+            progress.judgement.warnings.iter().map(|warning| format!("{}\n", warning.line)),
+        );
         text += &crate::skip::lines(case.test, &progress.skip_reasons);
     }
 
@@ -202,7 +207,10 @@ fn group_by_cause(case: Case<'_>, failures: &BTreeMap<u64, FailureSummary>) -> V
     let unit = run_noun(case.settings.backend);
     let mut groups: Vec<Failed> = Vec::new();
     for (&seed, failure) in failures {
-        if let Some(group) = groups.iter_mut().find(|group| group.cause == failure.cause) {
+        let FailureSummary { specificity, broke_safety, .. } = *failure;
+        let is_alike =
+            |group: &Failed| group.cause == failure.cause && group.broke_safety == broke_safety;
+        if let Some(group) = groups.iter_mut().find(|group| is_alike(group)) {
             group.seeds.push(seed);
             continue;
         }
@@ -210,7 +218,7 @@ fn group_by_cause(case: Case<'_>, failures: &BTreeMap<u64, FailureSummary>) -> V
         let report = vec![format!("FAIL {name} ({unit} {seed}): {}", failure.line)];
         let repeat = repeat_command(case.test, case.settings, &seed.to_string());
         let group = Failed::new(failure.cause.clone(), vec![seed], report, repeat);
-        groups.push(Failed { specificity: failure.specificity, ..group });
+        groups.push(Failed { specificity, broke_safety, ..group });
     }
     groups
 }

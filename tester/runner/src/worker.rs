@@ -1,5 +1,5 @@
 //! Executes a share of the seeds that the `lab` command spreads over several processes
-//! ([`Mode::Worker`]). The results go to standard output as [`Line`]s:
+//! ([`Mode::Worker`](crate::Mode::Worker)). The results go to standard output as [`Line`]s:
 //!
 //! ```text
 //! RunBegan(1)  RunEnded(record)  RunBegan(2)  RunEnded(record)  …  Marks(all coverage points)
@@ -14,7 +14,7 @@ use crate::judgement::Judgement;
 use crate::outcome::Outcome;
 use crate::protocol::{Line, RunRecord};
 use crate::run::{Case, RunConfig, run_with};
-use crate::settings::{Backend, Mode};
+use crate::settings::Backend;
 use crate::watched::WatchedRun;
 
 /// Executes the runs one after the other. Their records hold the verdicts, so the `#[test]`
@@ -58,9 +58,8 @@ pub(crate) fn run_seed(
     seed: u64,
     twice: bool,
 ) -> (Outcome, RunRecord) {
-    let is_lenient = case.settings.mode == Mode::Graded;
     let run = || {
-        let config = RunConfig { keeps_events: twice, is_lenient, ..RunConfig::default() };
+        let config = RunConfig { keeps_events: twice, ..RunConfig::default() };
         run_with(backend, seed, case.options, config, case.body)
     };
 
@@ -81,10 +80,10 @@ mod tests {
 
     use super::*;
     use crate::run::Body;
-    use crate::{Finding, Settings, TestId, TestOptions};
+    use crate::{Finding, Mode, Settings, TestId, TestOptions};
 
     #[test]
-    fn only_the_grader_passes_a_run_that_has_broken_a_safety_rule() {
+    fn the_grader_and_a_sweep_agree_on_a_recorded_violation() {
         let body: Body = Arc::new(|| {
             crate::current().record_violation(&Finding::new("order", "S1 skips 4"));
         });
@@ -95,10 +94,10 @@ mod tests {
             let case = Case { test, options, settings, body: &body, announce: &|_| {} };
             let twice = false;
             let (_, record) = run_seed(case, Backend::Sim, options.seed, twice);
-            (record.verdict, record.kind)
+            (record.verdict, record.kind, record.broke_safety)
         };
-        assert_eq!(verdict(Mode::Graded), ("pass".to_owned(), None));
-        let broken = ("fail".to_owned(), Some("invariant broken".to_owned()));
+        let broken = ("fail".to_owned(), Some("invariant broken".to_owned()), true);
+        assert_eq!(verdict(Mode::Graded), broken);
         assert_eq!(verdict(Mode::Worker { seeds: 1, twice: false }), broken);
     }
 }

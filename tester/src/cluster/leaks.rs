@@ -1,6 +1,7 @@
 //! Finds tasks that outlive their server, at the end of a simulated test.
 //!
-//! The tasks of a server belong to its [`Node`], which counts those that have not yet ended.
+//! The tasks of a server belong to its [`Node`], which counts those that have not yet ended. A leak
+//! fails the test, unless that came with a handout and does not call [`forbid_leaks`].
 
 use std::time::Duration;
 
@@ -15,16 +16,25 @@ use crate::{Finding, Findings, fatal};
 /// in the course's tests.
 const LEAK_TIMEOUT: Duration = Duration::from_secs(10);
 
+const LEAK_RULE: &str = "the tasks of a killed server end";
+
 /// The task with which the tests of lab 3 read the apply channel. It ends when Raft closes the
 /// channel, so if it leaks, the mistake is still Raft's.
 const APPLIER_TASK: &str = "applier-of-test";
+
+/// Declares that the current test is about leaked tasks, so that a leak fails it in a handout too.
+#[doc(hidden)] // the tests of users always fail for a leak
+pub fn forbid_leaks() {
+    Findings::of_run().enforce(LEAK_RULE);
+}
 
 impl Cluster {
     /// Checks that the tasks of killed servers have exited. A task that keeps running holds on to
     /// its memory forever and, on threads, to its OS thread.
     #[track_caller]
     pub(super) fn check_leaks(&self, groups: &[Group]) {
-        if !labrt::is_simulated() {
+        // A test may start several clusters, and has no time to wait for a leak in each.
+        if !labrt::is_simulated() || self.inner.run.has_warning(LEAK_RULE) {
             return;
         }
 
@@ -38,22 +48,26 @@ impl Cluster {
                 return;
             }
             if labrt::now() >= deadline {
-                self.fail_for_leak(&survivors, killed_at);
+                return self.report_leak(&survivors, killed_at);
             }
             labrt::sleep(pause);
             pause = (pause * 2).min(Duration::from_secs(1));
         }
     }
 
-    /// Fails the test because `survivors`, which is not empty, still have tasks.
+    /// Warns or fails the test because `survivors`, which is not empty, still have tasks.
     #[track_caller]
-    fn fail_for_leak(&self, survivors: &[Node], killed_at: Duration) -> ! {
+    fn report_leak(&self, survivors: &[Node], killed_at: Duration) {
+        let task = survivors[0].oldest_task().unwrap_or_default();
+        let finding = describe_leak(survivors[0].name(), &task, killed_at);
+        if self.inner.run.tolerates(LEAK_RULE) {
+            return self.inner.run.warn(&finding);
+        }
+
         let describe = |node: &Node| format!("{} ({})", node.name(), node.live_tasks());
         let list = survivors.iter().map(describe).collect::<Vec<String>>().join(", ");
-        let task = survivors[0].oldest_task().unwrap_or_default();
         self.inner.annotations.point_of(Kind::Failure, "leak", &list, "");
-
-        record_leak(survivors[0].name(), &task, killed_at);
+        self.inner.run.record_finding(&finding);
 
         let waited = LEAK_TIMEOUT.as_secs();
         fatal!(
@@ -63,23 +77,24 @@ impl Cluster {
     }
 }
 
-/// Makes the report begin with the leaked `task` of the server `name`.
-fn record_leak(name: &str, task: &str, killed_at: Duration) {
+/// The finding for the leaked `task` of the server `name`.
+fn describe_leak(name: &str, task: &str, killed_at: Duration) -> Finding {
     let waited = LEAK_TIMEOUT.as_secs();
-    let observed = if task.starts_with(APPLIER_TASK) {
-        Findings::of_run()
-            .hint_unless_explained("is every sender of the apply channel dropped after `kill`?");
-        format!(
+    let finding = if task.starts_with(APPLIER_TASK) {
+        let observed = format!(
             "{waited} s after the kill, the task that reads the apply channel of {name} has \
              not seen the channel close"
-        )
+        );
+        Finding::new(LEAK_RULE, observed)
+            .hint("is every sender of the apply channel dropped after `kill`?")
     } else {
-        format!("{waited} s after the kill, {name} still has a task: {task}")
+        let observed = format!("{waited} s after the kill, {name} still has a task: {task}");
+        Finding::new(LEAK_RULE, observed)
     };
 
-    let finding = Finding::new("the tasks of a killed server end", observed)
+    finding
+        .not_safety()
         .nodes([name])
         .step(killed_at, [name], "the test is over, and kills all servers")
-        .with_tasks();
-    Findings::of_run().record(finding);
+        .with_tasks()
 }

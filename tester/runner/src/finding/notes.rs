@@ -9,14 +9,15 @@
 //! then: Get(k) returns no value                      further findings, and then the failure
 //! at 3.200000 s in …                                 the other lines of the failure
 //! hint: is the shard part of the snapshot?           all hints
+//! warning: Get(k) sends nothing for 900 ms; …        the warnings, which may still be the cause
 //! ```
 
 use view::text::one_line;
 
-use super::{Finding, HINT, run_time};
+use super::{Finding, HINT, Warning, run_time};
 use crate::facts::Facts;
 
-/// A run keeps this many findings, and this many hints. Later ones are dropped.
+/// A run keeps this many findings, and as many hints and warnings. Later ones are dropped.
 const MAX_NOTES: usize = 4;
 
 /// The findings and hints of a run, in the order in which they were recorded.
@@ -24,8 +25,9 @@ const MAX_NOTES: usize = 4;
 pub(crate) struct Notes {
     findings: Vec<Finding>,
     hints: Vec<String>,
-    /// The first finding about a safety rule.
-    pub(crate) violation: Option<Finding>,
+    warnings: Vec<Warning>,
+    /// The first violation of a safety rule, or else the first of any rule.
+    violation: Option<Finding>,
     /// The facts of the first check that has failed, if it has given any.
     failed_check: Option<Facts>,
 }
@@ -39,6 +41,33 @@ impl Notes {
             self.findings.push(Finding { seen_at: run_time(), ..finding.clone() });
         }
         is_kept
+    }
+
+    /// Notes that the run cannot pass because of this finding.
+    pub(crate) fn add_violation(&mut self, finding: &Finding) {
+        let is_graver = finding.is_safety && self.safety_violation().is_none();
+        if self.violation.is_none() || is_graver {
+            self.violation = Some(finding.clone());
+        }
+    }
+
+    pub(crate) fn violation(&self) -> Option<&Finding> {
+        self.violation.as_ref()
+    }
+
+    pub(crate) fn safety_violation(&self) -> Option<&Finding> {
+        self.violation().filter(|finding| finding.is_safety)
+    }
+
+    /// Keeps the first warning about each rule.
+    pub(crate) fn add_warning(&mut self, finding: &Finding) {
+        if self.warnings.len() < MAX_NOTES && !self.has_warning(finding.rule) {
+            self.warnings.push(Warning::of(finding));
+        }
+    }
+
+    pub(crate) fn has_warning(&self, rule: &str) -> bool {
+        self.warnings.iter().any(|warning| warning.rule == rule)
     }
 
     pub(crate) fn add_hint(&mut self, hint: String) {
@@ -66,13 +95,19 @@ impl Notes {
         facts
     }
 
-    /// The lines for a run that has not failed.
-    pub(crate) fn warnings(&self) -> String {
-        self.findings.iter().map(|finding| format!("warning: {finding}\n")).collect()
+    /// The warnings about rules that have no finding, which a report would show anyway.
+    pub(crate) fn warnings_of_failure(&self) -> Vec<Warning> {
+        let has_finding = |rule: &str| self.findings.iter().any(|finding| finding.rule == rule);
+        self.warnings.iter().filter(|warning| !has_finding(&warning.rule)).cloned().collect()
     }
 
-    /// Adds the findings and the hints to the lines that describe a failure. All hints come after
-    /// the facts. Any line may quote a user's keys and values, so all are escaped.
+    /// The warnings of a run that has not failed, which include its findings.
+    pub(crate) fn warnings_without_failure(&self) -> Vec<Warning> {
+        self.findings.iter().map(Warning::of).chain(self.warnings_of_failure()).collect()
+    }
+
+    /// Adds the findings, the hints and the warnings to the lines that describe a failure. Any line
+    /// may quote a user's keys and values, so all are escaped.
     pub(crate) fn report(&self, failure: impl IntoIterator<Item = String>) -> Vec<String> {
         let (failure_hints, failure_lines): (Vec<String>, Vec<String>) =
             failure.into_iter().partition(|line| line.starts_with(HINT));
@@ -87,6 +122,7 @@ impl Notes {
                 lines.push(hint);
             }
         }
+        lines.extend(self.warnings_of_failure().into_iter().map(|warning| warning.line));
         lines.iter().map(|line| one_line(line)).collect()
     }
 

@@ -13,16 +13,28 @@ use crate::settings::{Mode, Settings};
 use crate::test_id::TestId;
 
 /// Prints the output of a test, and tells the `lab` command that the test has ended.
-pub(super) fn print_result(test: &TestId, settings: &Settings, judgement: Judgement) {
+pub(super) fn print_result(test: &TestId, settings: &Settings, mut judgement: Judgement) {
     // Tests run concurrently, and `lab` attributes to this test all lines that precede its
     // `TestEnded` line. So hold the lock on standard output until that line is sent.
     let _stdout_lock = io::stdout().lock();
+    if settings.is_under_lab() && matches!(settings.mode, Mode::Once | Mode::Sweep { .. }) {
+        hand_over_warnings(test, settings, &mut judgement);
+    }
     print_judgement(test, settings, &judgement);
 
     let Judgement { passed, rpcs, time, failures, .. } = judgement;
     let time_s = time.as_secs_f64();
     let ended = Line::TestEnded { test: test.name().to_owned(), passed, time_s, rpcs, failures };
     send_to_lab(settings, &ended);
+}
+
+/// Moves the warnings from a test's output to the `lab` command, which prints each kind once for
+/// all tests.
+fn hand_over_warnings(test: &TestId, settings: &Settings, judgement: &mut Judgement) {
+    for warning in std::mem::take(&mut judgement.warnings) {
+        judgement.text = judgement.text.replace(&format!("{}\n", warning.line), "");
+        send_to_lab(settings, &Line::Warned { test: test.name().to_owned(), warning });
+    }
 }
 
 /// Prints the output of a test, unless it has failures that the `lab` command prints itself.

@@ -35,6 +35,8 @@ pub struct TestOptions {
     pub input: Option<Arc<str>>,
     /// See [`one_run_at_a_time`](TestOptions::one_run_at_a_time).
     pub(crate) is_serial: bool,
+    /// See [`lenient`](TestOptions::lenient).
+    pub(crate) is_lenient: bool,
     /// In the simulation: the time at which a report cuts its repetition of a stuck run short.
     pub(crate) stops_at: Option<Duration>,
 }
@@ -50,6 +52,7 @@ impl Default for TestOptions {
             pauses: labrt::sim::Pauses::LABS,
             input: None,
             is_serial: false,
+            is_lenient: false,
             stops_at: None,
         }
     }
@@ -99,6 +102,15 @@ impl TestOptions {
     #[must_use]
     pub fn one_run_at_a_time(mut self) -> TestOptions {
         self.is_serial = true;
+        self
+    }
+
+    /// Treats the test like one that came with a handout, which [tolerates](crate::Run::tolerates)
+    /// some broken rules.
+    #[doc(hidden)] // for our own tests
+    #[must_use]
+    pub fn lenient(mut self) -> TestOptions {
+        self.is_lenient = true;
         self
     }
 

@@ -28,7 +28,7 @@ const GRACE_ON_THREADS: Duration = Duration::from_secs(60);
 /// Runs the body under a watchdog. If it hangs, its threads are left behind with everything that
 /// they hold.
 pub(super) fn run_on_threads(options: &TestOptions, config: RunConfig, body: &Body) -> Outcome {
-    let run = Arc::new(Run::new(None, options.input.clone()));
+    let run = Arc::new(Run::new(None, options));
     let stopwatch = Stopwatch::start();
     let marks_before = labrt::mark::counts();
 
@@ -72,7 +72,7 @@ pub(super) fn run_on_threads(options: &TestOptions, config: RunConfig, body: &Bo
         wall,
         simulation: SimulationDetails::default(),
     };
-    conclude(&run, ending, config.is_lenient)
+    conclude(&run, ending)
 }
 
 /// How often each [coverage point](labrt::mark) was reached since the counts `before` were taken.

@@ -4,7 +4,7 @@
 //!
 //! 1. The back end has seen the body panic, hang or leak tasks.
 //! 2. A check has failed without ending the body ([`Run::fail`]).
-//! 3. The test has recorded a broken safety rule ([`Run::record_violation`]).
+//! 3. The test has recorded a violation ([`Run::record_violation`]).
 //!
 //! The report of a problem also includes the test's *findings*, which are the broken rules that it
 //! has noticed on the way.
@@ -16,6 +16,7 @@ use labrt::sim::{Event, Failure, FailureKind};
 
 use crate::cause::Cause;
 use crate::evidence::{HeldLock, held_lock};
+use crate::finding::Warning;
 use crate::outcome::{Outcome, Verdict};
 use crate::record::{Record, Run, Totals};
 use crate::settings::Backend;
@@ -49,16 +50,14 @@ pub(super) struct SimulationDetails {
     pub(super) events: Vec<Event>,
 }
 
-/// Combines the ending of a run with what the test has recorded. If `is_lenient`, as it is for the
-/// grader, a recorded violation is only a warning.
-pub(super) fn conclude(run: &Arc<Run>, ending: Ending, is_lenient: bool) -> Outcome {
+/// Combines the ending of a run with what the test has recorded.
+pub(super) fn conclude(run: &Arc<Run>, ending: Ending) -> Outcome {
     let Ending { backend, problem, stopped_by, time, wall, simulation } = ending;
     let body_problem = problem_of_body(run, problem);
     let Totals { rpcs, bytes, ops } = run.totals();
     let record = run.record.lock();
 
-    let violation =
-        Problem::from_violation(&record).filter(|_| body_problem.is_none() && !is_lenient);
+    let violation = Problem::from_violation(&record).filter(|_| body_problem.is_none());
     // On threads, only a hang has a kind.
     let is_breach = violation.is_some() && backend == Backend::Sim;
     let kind = stopped_by.or(is_breach.then_some(FailureKind::Breach));
@@ -68,8 +67,14 @@ pub(super) fn conclude(run: &Arc<Run>, ending: Ending, is_lenient: bool) -> Outc
     let verdict =
         problem.as_ref().map_or(Verdict::Pass, |problem| problem.verdict(&record, &diagnosis));
 
+    let warnings = match verdict {
+        Verdict::Fail(_) => record.notes.warnings_of_failure(),
+        _ => record.notes.warnings_without_failure(),
+    };
+
     Outcome {
-        output: output_with_warnings(&record, &verdict),
+        output: output_with_warnings(&record, &verdict, &warnings),
+        warnings,
         verdict,
         kind,
         cause: problem.map(|problem| problem.into_cause(&record)),
@@ -108,12 +113,13 @@ fn problem_of_body(run: &Run, seen_by_backend: Option<Problem>) -> Option<Proble
     seen_by_backend.or_else(|| Problem::from_failed_checks(run))
 }
 
-/// What the test has printed. Its findings follow as warnings, unless a failure report has them.
-fn output_with_warnings(record: &Record, verdict: &Verdict) -> String {
-    match verdict {
-        Verdict::Fail(_) => record.output.clone(),
-        _ => record.output.clone() + &record.notes.warnings(),
+/// What the test has printed. Its warnings follow, unless a failure report has them.
+fn output_with_warnings(record: &Record, verdict: &Verdict, warnings: &[Warning]) -> String {
+    let mut output = record.output.clone();
+    if !matches!(verdict, Verdict::Fail(_)) {
+        output.extend(warnings.iter().map(|warning| format!("{}\n", warning.line)));
     }
+    output
 }
 
 /// Why a run has not passed.
@@ -158,7 +164,7 @@ impl Problem {
     }
 
     fn from_violation(record: &Record) -> Option<Problem> {
-        let violation = record.notes.violation.as_ref()?;
+        let violation = record.notes.violation()?;
         let rule = violation.rule.to_owned();
         Some(Problem::new(FailureKind::Breach, Some(rule), violation.to_string()))
     }

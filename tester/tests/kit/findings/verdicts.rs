@@ -1,14 +1,18 @@
 //! How findings affect the verdict of a run.
 //!
 //! A *finding* is a broken rule with its evidence, and a *hint* is a guess at the cause. A test has
-//! three ways to report a finding:
+//! four ways to report a finding:
 //!
+//! - `warn` lets the run go on, and has no part in the explanation of a failure.
 //! - `record` lets the run go on. If it passes, the finding is only a warning.
 //! - `record_violation` lets the run go on too, but it can no longer pass.
 //! - `fail` ends the run.
 
+use std::time::Duration;
+
 use labrt::sim::FailureKind;
-use tester::{Backend, Finding, Findings, TestOptions, fatal};
+use tester::verdicts::Outcome;
+use tester::{Backend, Cluster, ClusterOptions, Finding, Findings, TestOptions, fatal};
 
 use crate::support::{idle_cluster, simulate_without_pauses};
 
@@ -46,6 +50,80 @@ fn a_finding_of_a_passing_run_is_a_warning() {
     });
     assert!(outcome.verdict.is_pass());
     assert_eq!(outcome.output, "warning: S1 skips 4; this breaks the rule \"order\"\n");
+}
+
+fn slow_clerk() -> Finding {
+    Finding::new("pace", "the clerk is slow").not_safety().hint("does it sleep?")
+}
+
+#[test]
+fn a_warning_follows_the_report_of_a_failure_and_its_hints() {
+    let outcome = simulate_without_pauses(|| {
+        let findings = Findings::of_run();
+        findings.warn(slow_clerk());
+        findings.warn(slow_clerk());
+        findings.hint_unless_explained("is it sent?");
+        fatal!("the count is 3");
+    });
+
+    let lines: Vec<&str> = outcome.verdict.report().lines().collect();
+    assert!(lines[0].starts_with("the count is 3 at "), "{lines:#?}");
+    let warning = "warning: the clerk is slow; this breaks the rule \"pace\"";
+    assert_eq!(lines[lines.len() - 2..], ["hint: is it sent?", warning]);
+}
+
+fn run_as_provided_test(body: fn()) -> Outcome {
+    tester::run(Backend::Sim, 1, &TestOptions::default().lenient(), body)
+}
+
+#[test]
+fn a_provided_test_fails_only_for_safety_and_for_the_rules_that_it_is_about() {
+    fn break_pace() {
+        Findings::of_run().record_violation(slow_clerk());
+    }
+    assert!(!simulate_without_pauses(break_pace).verdict.is_pass(), "a user's test is strict");
+
+    let tolerated = run_as_provided_test(|| {
+        Findings::of_run().enforce("another rule");
+        break_pace();
+    });
+    assert!(tolerated.verdict.is_pass() && tolerated.output.starts_with("warning: the clerk"));
+
+    let enforced = run_as_provided_test(|| {
+        Findings::of_run().enforce("pace");
+        break_pace();
+    });
+    assert!(!enforced.verdict.is_pass() && !enforced.broke_safety());
+
+    let violated = run_as_provided_test(|| {
+        Findings::of_run().record_violation(Finding::new("order", "S1 skips 4"));
+    });
+    assert!(violated.broke_safety());
+}
+
+#[test]
+fn a_provided_test_waits_for_a_leak_once_and_fails_only_if_it_forbids_leaks() {
+    fn leak_in_three_clusters() {
+        for _ in 0..3 {
+            let cluster = Cluster::new(ClusterOptions::new(1), |_| {
+                labrt::spawn_named("ticker", || labrt::sleep(Duration::from_secs(1000)));
+                Vec::new()
+            });
+            cluster.cleanup();
+        }
+    }
+
+    let tolerated = run_as_provided_test(leak_in_three_clusters);
+    assert!(tolerated.verdict.is_pass(), "{}", tolerated.verdict.report());
+    assert_eq!(tolerated.output.matches("warning: 10 s after the kill").count(), 1);
+    assert!(tolerated.time < Duration::from_secs(15), "{:?}", tolerated.time);
+
+    let forbidden = run_as_provided_test(|| {
+        tester::forbid_leaks();
+        leak_in_three_clusters();
+    });
+    assert!(forbidden.verdict.report().starts_with("10 s after the kill"));
+    assert!(!forbidden.broke_safety());
 }
 
 #[test]
@@ -91,9 +169,17 @@ fn a_failure_says_whether_it_concerns_safety() {
     assert!(!broke_safety(|| ()));
     assert!(!broke_safety(|| Findings::of_run().fail(finding().not_safety())));
     assert!(!broke_safety(|| fatal!("term 3 has two leaders, and is not linearizable")));
-    // A finding that the run survives does not decide about a later failure.
-    assert!(!broke_safety(|| {
+
+    // A recorded violation counts however the run ends, if its rule concerns safety.
+    assert!(broke_safety(|| Findings::of_run().record_violation(finding())));
+    assert!(!broke_safety(|| Findings::of_run().record_violation(slow_clerk())));
+    assert!(broke_safety(|| {
+        Findings::of_run().record_violation(slow_clerk());
         Findings::of_run().record_violation(finding());
+        Findings::of_run().fail(slow_clerk())
+    }));
+    assert!(!broke_safety(|| {
+        Findings::of_run().record(finding());
         fatal!("no leader")
     }));
 }
