@@ -61,6 +61,7 @@ pub fn in_handout(root: &Path) -> Result<BTreeMap<PathBuf, File>> {
         );
         plan.files.insert(path, file);
     }
+    crate::make_tests_strict(&mut plan.files);
     Ok(plan.files)
 }
 

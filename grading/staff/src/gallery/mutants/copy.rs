@@ -135,6 +135,7 @@ fn solution_files(root: &Path) -> Result<BTreeMap<PathBuf, handout::File>> {
     let asked = handout::Asked { track: handout::Track::Course, labs, solved };
     let mut files = handout::Plan::new(root, asked)?.files;
     files.extend(handout::solutions::files(root)?);
+    handout::make_tests_strict(&mut files);
     Ok(files)
 }
 
