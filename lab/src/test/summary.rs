@@ -4,7 +4,7 @@
 //! (a copy of the labs without solutions): examine a failure, try more seeds, or begin the next
 //! part of the course.
 
-use std::io;
+use std::io::{self, Write as _};
 use std::path::Path;
 
 use anyhow::Result;
@@ -13,6 +13,7 @@ use runner::{Failed, OutOfMemory, Specificity};
 use super::TestArgs;
 use super::failures::{self, Failure};
 use super::skips::Skips;
+use super::warnings::{self, Warned};
 use crate::binaries::root;
 use crate::check;
 use crate::inspect::last_run::LastRun;
@@ -43,6 +44,8 @@ pub(super) struct Totals {
     pub leading_failure: Option<Failure>,
     /// Failures that are still to be printed.
     pub unprinted: Vec<Failure>,
+    /// Warnings that are still to be printed.
+    pub warnings: Vec<Warned>,
     pub last_passed: Option<String>,
     /// The report of the first process that has ended at its memory limit.
     pub out_of_memory: Option<OutOfMemory>,
@@ -64,6 +67,7 @@ impl Totals {
         self.problems.extend(later.problems);
         self.leading_failure = self.leading_failure.take().or(later.leading_failure);
         self.unprinted.extend(later.unprinted);
+        self.warnings.extend(later.warnings);
         self.out_of_memory = self.out_of_memory.take().or(later.out_of_memory);
         self.backtrace = self.backtrace.take().or(later.backtrace);
         self.last_passed = later.last_passed.or(self.last_passed.take());
@@ -73,10 +77,13 @@ impl Totals {
         self.failed == 0 && self.unfinished == 0 && self.problems.is_empty()
     }
 
-    /// Prints the failures that were held back, and makes the clearest of them the leading one.
+    /// Prints the failures that were held back and then the warnings, and makes the clearest of
+    /// these failures the leading one.
     pub fn report_failures(&mut self) -> Result<()> {
         failures::print(&self.unprinted, &mut io::stdout())?;
-        if let Some(clearest) = failures::clearest(&self.unprinted) {
+        let clearest = failures::clearest(&self.unprinted);
+        write!(io::stdout(), "{}", warnings::describe(&self.warnings, clearest))?;
+        if let Some(clearest) = clearest {
             self.leading_failure = Some(clearest.clone());
         }
         Ok(())
@@ -133,7 +140,7 @@ impl Totals {
     /// out, or else the last test that passed.
     pub fn run_to_remember(&self, args: &TestArgs) -> Option<LastRun> {
         let (test, seed) = match (&self.leading_failure, &self.out_of_memory) {
-            (Some(Failure { test, runs }), _) => (test.as_str(), runs.seeds.first().copied()),
+            (Some(Failure { test, runs, .. }), _) => (test.as_str(), runs.seeds.first().copied()),
             (None, Some(report)) => report.oldest_run()?,
             (None, None) => (self.last_passed.as_deref()?, None),
         };

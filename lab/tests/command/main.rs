@@ -35,6 +35,7 @@ mod sweep_gaps;
 mod sweep_settings;
 mod two_crates;
 mod usage_errors;
+mod warnings;
 mod whole_crates;
 
 use std::path::PathBuf;
