@@ -291,7 +291,7 @@ impl CheckedClerk {
         match self.on_violation {
             OnViolation::Fail => self.findings.fail(finding),
             OnViolation::Record if finding.is_safety() => self.findings.record_violation(finding),
-            OnViolation::Record => self.findings.record(finding),
+            OnViolation::Record => self.findings.warn(finding),
         }
     }
 }

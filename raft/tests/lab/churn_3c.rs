@@ -24,7 +24,11 @@ fn reliable_churn_3c() {
 /// Like `reliable_churn_3c`, while the network also delays and drops messages.
 #[test]
 fn unreliable_churn_3c() {
-    lab_test!(|| run_churn(&Fixture::unreliable("Test (3C): unreliable churn", 5)));
+    lab_test!(|| {
+        tester::forbid_leaks();
+        tester::Findings::of_run().enforce(crate::history::TERM_RULE);
+        run_churn(&Fixture::unreliable("Test (3C): unreliable churn", 5));
+    });
 }
 
 /// Runs clients during random faults, and checks that no command which they saw committed is lost.

@@ -14,6 +14,7 @@ use crate::servers::SNAPSHOT_INTERVAL;
 #[test]
 fn a_killed_server_closes_its_channel_3b() {
     lab_test!(|| {
+        tester::forbid_leaks();
         let fixture = Fixture::reliable("Test (3B): the end of the apply channel", 3);
         fixture.commit_on_all();
 

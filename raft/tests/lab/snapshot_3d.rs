@@ -120,6 +120,8 @@ fn snapshot_install_crash_3d() {
 #[test]
 fn snapshot_install_un_crash_3d() {
     lab_test!(|| {
+        tester::forbid_leaks();
+        tester::Findings::of_run().enforce(crate::history::TERM_RULE);
         let title = "Test (3D): install snapshots (crash)";
         commit_bursts(&Fixture::unreliable_with_snapshots(title, 3), Fault::Crash);
     });

@@ -104,6 +104,7 @@ fn leader_partition_4a() {
 #[test]
 fn shutdown_4a() {
     lab_test!(|| {
+        tester::forbid_leaks();
         let fixture = Fixture::new("Test Shutdown", None);
         shut_down_under_load(&fixture);
         fixture.finish();

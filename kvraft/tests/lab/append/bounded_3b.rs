@@ -106,7 +106,10 @@ fn speed_kv3b() {
 /// One client's writes survive three restarts of all servers from their snapshots.
 #[test]
 fn snapshot_recover_kv3b() {
-    lab_test!(|| generic(&GenericTest { crash: true, ..with_snapshots() }));
+    lab_test!(|| {
+        tester::forbid_leaks();
+        generic(&GenericTest { crash: true, ..with_snapshots() });
+    });
 }
 
 /// The writes of twenty concurrent clients survive restarts from snapshots.

@@ -39,6 +39,11 @@ fn with_limit_1(test: GenericTest) -> GenericTest {
     GenericTest { max_raft_state: Some(1), slack: None, ..test }
 }
 
+fn generic_without_leaks(test: &GenericTest) {
+    tester::forbid_leaks();
+    generic(test);
+}
+
 fn one_client() -> GenericTest {
     GenericTest::new("3A")
 }
@@ -79,7 +84,7 @@ tests_without_and_with_snapshots! {
 
     /// One client, all servers restarted three times.
     persist_one_client_kv3a, persist_one_client_kvlimit1:
-        generic(GenericTest { crash: true, ..one_client() });
+        generic_without_leaks(GenericTest { crash: true, ..one_client() });
 
     /// Five clients, all servers restarted three times.
     persist_concurrent_kv3a, persist_concurrent_kvlimit1:

@@ -18,6 +18,7 @@ use crate::harness::{FIRST_INDEX, Fixture, Proposal, random_command, secs, wait_
 #[test]
 fn a_late_delivery_has_the_term_of_its_entry_3b() {
     lab_test!(|| {
+        tester::Findings::of_run().enforce(crate::history::TERM_RULE);
         let fixture = three_servers("Test (3B): an entry is delivered in a later term");
         let _ = deliver_late(&fixture);
         fixture.finish();

@@ -43,7 +43,7 @@ pub struct Witness {
     table: Arc<Mutex<Table>>,
     findings: Findings,
     /// Whether a broken rule ends the run immediately. Otherwise the run continues, and fails at
-    /// its end unless the grader has started it.
+    /// its end.
     ends_run: bool,
 }
 
