@@ -31,7 +31,6 @@ pub fn forbid_leaks() {
 impl Cluster {
     /// Checks that the tasks of killed servers have exited. A task that keeps running holds on to
     /// its memory forever and, on threads, to its OS thread.
-    #[track_caller]
     pub(super) fn check_leaks(&self, groups: &[Group]) {
         // A test may start several clusters, and has no time to wait for a leak in each.
         if !labrt::is_simulated() || self.inner.run.has_warning(LEAK_RULE) {
@@ -55,8 +54,8 @@ impl Cluster {
         }
     }
 
-    /// Warns or fails the test because `survivors`, which is not empty, still have tasks.
-    #[track_caller]
+    /// Warns or fails the test because `survivors`, which is not empty, still have tasks. The
+    /// failure has this source line, so that a summary counts all leaks as one cause.
     fn report_leak(&self, survivors: &[Node], killed_at: Duration) {
         let task = survivors[0].oldest_task().unwrap_or_default();
         let finding = describe_leak(survivors[0].name(), &task, killed_at);

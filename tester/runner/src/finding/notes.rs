@@ -1,7 +1,8 @@
 //! Collects a run's *findings* (broken rules) and *hints* (guesses at the cause), and merges them
 //! with the failure that has ended the run.
 //!
-//! The earliest sign of a bug is usually the most useful, so a report has this order:
+//! The earliest sign of a bug is usually the most useful, unless a later one violates safety. So a
+//! report has this order:
 //!
 //! ```text
 //! S1 has lost the key k; this breaks the rule "…"    the first finding
@@ -48,6 +49,16 @@ impl Notes {
         let is_graver = finding.is_safety && self.safety_violation().is_none();
         if self.violation.is_none() || is_graver {
             self.violation = Some(finding.clone());
+        }
+    }
+
+    /// Turns the findings that do not concern safety into warnings, so that a violation of safety
+    /// can lead the report.
+    pub(crate) fn make_way_for_safety(&mut self) {
+        let lesser: Vec<Finding> =
+            self.findings.extract_if(.., |finding| !finding.is_safety).collect();
+        for finding in &lesser {
+            self.add_warning(finding);
         }
     }
 

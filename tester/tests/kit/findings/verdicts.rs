@@ -72,6 +72,23 @@ fn a_warning_follows_the_report_of_a_failure_and_its_hints() {
     assert_eq!(lines[lines.len() - 2..], ["hint: is it sent?", warning]);
 }
 
+#[test]
+fn a_violation_of_safety_leads_an_earlier_finding_about_progress() {
+    let violations: [fn(); 3] = [
+        || Findings::of_run().record_violation(Finding::new("order", "S1 skips 4")),
+        || Findings::of_run().fail(Finding::new("order", "S1 skips 4")),
+        || tester::violation!("S1 skips 4"),
+    ];
+    for violate in violations {
+        let outcome = simulate_without_pauses(move || {
+            Findings::of_run().record_violation(slow_clerk());
+            violate();
+        });
+        let report = outcome.verdict.report();
+        assert!(report.starts_with("S1 skips 4") && report.contains("\nwarning: the"), "{report}");
+    }
+}
+
 fn run_as_provided_test(body: fn()) -> Outcome {
     tester::run(Backend::Sim, 1, &TestOptions::default().lenient(), body)
 }
