@@ -23,6 +23,9 @@ pub struct TestArgs {
     /// Only the test with this name (basic_4b or TestBasic4B), or those whose names contain it
     #[arg(long = "test", id = "test", value_name = "TEST")]
     pub(super) filter: Option<String>,
+    /// Only this milestone of a part of lab 3 and the earlier ones, up to the first failure
+    #[arg(long, value_name = "NUMBER", value_parser = number(1))]
+    pub(super) milestone: Option<u64>,
     /// Print the names of the selected tests instead of running them
     #[arg(long)]
     pub(super) list: bool,

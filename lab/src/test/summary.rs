@@ -12,6 +12,7 @@ use runner::{Failed, OutOfMemory, Specificity};
 
 use super::TestArgs;
 use super::failures::{self, Failure};
+use super::milestones;
 use super::skips::Skips;
 use super::warnings::{self, Warned};
 use crate::binaries::root;
@@ -29,7 +30,7 @@ const ENOUGH_SEEDS: u64 = 100;
 pub(super) struct Totals {
     pub passed: u64,
     pub failed: u64,
-    /// Tests without a verdict, because the memory ran out or another test hung.
+    /// Tests without a verdict: the memory ran out, another test hung, or a milestone has failed.
     pub unfinished: u64,
     /// Tests that were left out because they are marked `#[ignore]`.
     pub ignored: u64,
@@ -181,7 +182,8 @@ fn step_after_failure(failed: &Failed) -> String {
     format!("see the messages of this run: {log}\nrepeat with: {}", failed.repeat)
 }
 
-/// Suggests more seeds or the next part. `None` unless one whole part was tested in a handout.
+/// Suggests the next milestone, more seeds or the next part. `None` unless one part was tested in a
+/// handout, without a filter.
 fn step_after_pass(args: &TestArgs) -> Option<String> {
     let name = args.parts.text();
     let position = PARTS.iter().position(|part| part.name.eq_ignore_ascii_case(&name))?;
@@ -189,11 +191,17 @@ fn step_after_pass(args: &TestArgs) -> Option<String> {
         return None;
     }
 
+    let next_command = |option, value: u64| {
+        let value = value.to_string();
+        let options = [(option, value.as_str())];
+        format!("next: {}", command(&format!("test-{name}"), &format!("test {name}"), &options))
+    };
+    if let Some(next) = args.milestone.and_then(|number| milestones::next(&name, number)) {
+        return Some(next_command("milestone", next));
+    }
     if args.seeds.is_some_and(|seeds| seeds >= ENOUGH_SEEDS) {
         let next = PARTS.get(position + 1).filter(|next| next.is_in_course_sequence())?;
         return Some(format!("next: part {} (docs/labs/overview.md)", next.name.to_uppercase()));
     }
-    let seeds = ENOUGH_SEEDS.to_string();
-    let sweep = command(&format!("test-{name}"), &format!("test {name}"), &[("seeds", &seeds)]);
-    Some(format!("next: {sweep}"))
+    Some(next_command("seeds", ENOUGH_SEEDS))
 }

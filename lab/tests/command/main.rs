@@ -17,6 +17,7 @@ mod log_width;
 #[cfg(unix)]
 mod make;
 mod merge;
+mod milestones;
 mod misbehaving;
 mod once;
 mod parts;

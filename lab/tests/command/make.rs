@@ -72,6 +72,7 @@ fn variables_become_options() {
         // A target `test-…` names its parts or crates. An empty variable counts as not given.
         ("test-KV3A VERBOSE=1 SEED=", "test --verbose KV3A"),
         ("test-3a-3c,5", "test 3a-3c,5"),
+        ("test-3b MILESTONE=2", "test --milestone=2 3b"),
         ("test-raft", "test raft,raft-core"),
         ("test-labrt", "test labrt"),
         // Environment variables do not become options, and the shell does not interpret values.
