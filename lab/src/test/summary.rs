@@ -4,7 +4,7 @@
 //! (a copy of the labs without solutions): examine a failure, try more seeds, or begin the next
 //! part of the course.
 
-use std::io;
+use std::io::{self, Write as _};
 use std::path::Path;
 
 use anyhow::Result;
@@ -12,7 +12,9 @@ use runner::{Failed, OutOfMemory, Specificity};
 
 use super::TestArgs;
 use super::failures::{self, Failure};
+use super::milestones;
 use super::skips::Skips;
+use super::warnings::{self, Warned};
 use crate::binaries::root;
 use crate::check;
 use crate::inspect::last_run::LastRun;
@@ -28,7 +30,7 @@ const ENOUGH_SEEDS: u64 = 100;
 pub(super) struct Totals {
     pub passed: u64,
     pub failed: u64,
-    /// Tests without a verdict, because the memory ran out or another test hung.
+    /// Tests without a verdict: the memory ran out, another test hung, or a milestone has failed.
     pub unfinished: u64,
     /// Tests that were left out because they are marked `#[ignore]`.
     pub ignored: u64,
@@ -43,6 +45,8 @@ pub(super) struct Totals {
     pub leading_failure: Option<Failure>,
     /// Failures that are still to be printed.
     pub unprinted: Vec<Failure>,
+    /// Warnings that are still to be printed.
+    pub warnings: Vec<Warned>,
     pub last_passed: Option<String>,
     /// The report of the first process that has ended at its memory limit.
     pub out_of_memory: Option<OutOfMemory>,
@@ -64,6 +68,7 @@ impl Totals {
         self.problems.extend(later.problems);
         self.leading_failure = self.leading_failure.take().or(later.leading_failure);
         self.unprinted.extend(later.unprinted);
+        self.warnings.extend(later.warnings);
         self.out_of_memory = self.out_of_memory.take().or(later.out_of_memory);
         self.backtrace = self.backtrace.take().or(later.backtrace);
         self.last_passed = later.last_passed.or(self.last_passed.take());
@@ -73,10 +78,13 @@ impl Totals {
         self.failed == 0 && self.unfinished == 0 && self.problems.is_empty()
     }
 
-    /// Prints the failures that were held back, and makes the clearest of them the leading one.
+    /// Prints the failures that were held back and then the warnings, and makes the clearest of
+    /// these failures the leading one.
     pub fn report_failures(&mut self) -> Result<()> {
         failures::print(&self.unprinted, &mut io::stdout())?;
-        if let Some(clearest) = failures::clearest(&self.unprinted) {
+        let clearest = failures::clearest(&self.unprinted);
+        write!(io::stdout(), "{}", warnings::describe(&self.warnings, clearest))?;
+        if let Some(clearest) = clearest {
             self.leading_failure = Some(clearest.clone());
         }
         Ok(())
@@ -133,7 +141,7 @@ impl Totals {
     /// out, or else the last test that passed.
     pub fn run_to_remember(&self, args: &TestArgs) -> Option<LastRun> {
         let (test, seed) = match (&self.leading_failure, &self.out_of_memory) {
-            (Some(Failure { test, runs }), _) => (test.as_str(), runs.seeds.first().copied()),
+            (Some(Failure { test, runs, .. }), _) => (test.as_str(), runs.seeds.first().copied()),
             (None, Some(report)) => report.oldest_run()?,
             (None, None) => (self.last_passed.as_deref()?, None),
         };
@@ -174,7 +182,8 @@ fn step_after_failure(failed: &Failed) -> String {
     format!("see the messages of this run: {log}\nrepeat with: {}", failed.repeat)
 }
 
-/// Suggests more seeds or the next part. `None` unless one whole part was tested in a handout.
+/// Suggests the next milestone, more seeds or the next part. `None` unless one part was tested in a
+/// handout, without a filter.
 fn step_after_pass(args: &TestArgs) -> Option<String> {
     let name = args.parts.text();
     let position = PARTS.iter().position(|part| part.name.eq_ignore_ascii_case(&name))?;
@@ -182,11 +191,17 @@ fn step_after_pass(args: &TestArgs) -> Option<String> {
         return None;
     }
 
+    let next_command = |option, value: u64| {
+        let value = value.to_string();
+        let options = [(option, value.as_str())];
+        format!("next: {}", command(&format!("test-{name}"), &format!("test {name}"), &options))
+    };
+    if let Some(next) = args.milestone.and_then(|number| milestones::next(&name, number)) {
+        return Some(next_command("milestone", next));
+    }
     if args.seeds.is_some_and(|seeds| seeds >= ENOUGH_SEEDS) {
         let next = PARTS.get(position + 1).filter(|next| next.is_in_course_sequence())?;
         return Some(format!("next: part {} (docs/labs/overview.md)", next.name.to_uppercase()));
     }
-    let seeds = ENOUGH_SEEDS.to_string();
-    let sweep = command(&format!("test-{name}"), &format!("test {name}"), &[("seeds", &seeds)]);
-    Some(format!("next: {sweep}"))
+    Some(next_command("seeds", ENOUGH_SEEDS))
 }

@@ -17,6 +17,7 @@ mod log_width;
 #[cfg(unix)]
 mod make;
 mod merge;
+mod milestones;
 mod misbehaving;
 mod once;
 mod parts;
@@ -35,6 +36,7 @@ mod sweep_gaps;
 mod sweep_settings;
 mod two_crates;
 mod usage_errors;
+mod warnings;
 mod whole_crates;
 
 use std::path::PathBuf;
