@@ -85,7 +85,11 @@ impl Findings {
     /// Always. This ends the calling task, and in a simulation the run.
     #[track_caller]
     pub fn fail(&self, finding: Finding) -> ! {
-        self.run.record_finding(&finding);
+        if finding.is_safety() {
+            self.run.record_violation(&finding);
+        } else {
+            self.run.record_finding(&finding);
+        }
         self.run.concerns_safety(finding.is_safety());
         self.run.fail(finding.to_string());
 

@@ -1,8 +1,8 @@
 //! Collects a run's *findings* (broken rules) and *hints* (guesses at the cause), and merges them
 //! with the failure that has ended the run.
 //!
-//! The earliest sign of a bug is usually the most useful, unless a later one violates safety. So a
-//! report has this order:
+//! The earliest sign of a bug is usually the most useful, unless only a later finding concerns
+//! safety. So a report has this order:
 //!
 //! ```text
 //! S1 has lost the key k; this breaks the rule "…"    the first finding

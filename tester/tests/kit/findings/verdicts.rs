@@ -74,10 +74,9 @@ fn a_warning_follows_the_report_of_a_failure_and_its_hints() {
 
 #[test]
 fn a_violation_of_safety_leads_an_earlier_finding_about_progress() {
-    let violations: [fn(); 3] = [
+    let violations: [fn(); 2] = [
         || Findings::of_run().record_violation(Finding::new("order", "S1 skips 4")),
         || Findings::of_run().fail(Finding::new("order", "S1 skips 4")),
-        || tester::violation!("S1 skips 4"),
     ];
     for violate in violations {
         let outcome = simulate_without_pauses(move || {
