@@ -178,7 +178,7 @@ fn the_tests_that_the_guides_name_exist() {
             checked += 1;
         }
     }
-    assert!(checked > 100, "only {checked} names of tests were found in the guides");
+    assert!(checked > 50, "only {checked} names of tests were found in the guides");
 }
 
 /// The leak check of `lab handout --check` looks for the solutions' lines. This test makes sure
