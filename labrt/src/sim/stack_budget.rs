@@ -160,6 +160,7 @@ mod tests {
 
     /// Nor may the wait count once it is over, when the run goes on with its limits unused.
     #[test]
+    #[expect(clippy::disallowed_methods, reason = "a run waits for stacks on its OS thread")]
     fn the_watchdog_does_not_take_a_wait_for_stacks_for_a_hang() {
         let budget = Budget::new(0);
         let config = Config::new(1);
