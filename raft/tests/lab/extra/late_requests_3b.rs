@@ -3,11 +3,12 @@
 use labrpc::LinkFaults;
 use tester::lab_test;
 
-use crate::harness::{Fixture, ms, random_command, secs};
+use crate::causes::has_saved;
+use crate::harness::{Fixture, holds_within, ms, random_command, secs};
+use crate::servers::Cmd;
 
 /// A request with one entry is delayed until the follower has five later entries too. The request
-/// conflicts with none of them, so the follower must keep them (AppendEntries, 3). The test needs
-/// no assertion for this, because the tester watches the size of each saved log.
+/// conflicts with none of them, so the follower must keep them (AppendEntries, 3).
 #[test]
 fn a_late_request_removes_no_entry_3b() {
     lab_test!(|| {
@@ -27,12 +28,28 @@ fn a_late_request_removes_no_entry_3b() {
 
             // Five more entries overtake it.
             fixture.propose_many(leader, 4);
-            fixture.commit_on_all();
+            let command = random_command();
+            let index = fixture.commit(&command, fixture.n);
 
             // The old request arrives, and must leave the log as it is.
-            labrt::sleep(secs(1));
+            check_keeps_entry(&fixture, follower, index, &command);
         }
         fixture.commit_on_all();
         fixture.finish();
     });
+}
+
+/// Watches the follower's disk for a second. If the command cannot be found there to begin with,
+/// the tester still notices a saved log that shrinks.
+fn check_keeps_entry(fixture: &Fixture, follower: usize, index: u64, command: &Cmd) {
+    let disk = fixture.disk(follower);
+    let bytes = command.encode();
+    let was_saved = has_saved(&disk, &bytes);
+    if holds_within(secs(1), || was_saved && !has_saved(&disk, &bytes)) {
+        tester::violation!(
+            "S{follower} has acknowledged and applied entry {index}, and has then removed it from \
+             its disk: a log loses only entries that conflict with the leader's (AppendEntries, 3)\n\
+             hint: does a delayed request cut off the entries after its own?"
+        );
+    }
 }
