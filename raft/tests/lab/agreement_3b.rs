@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use tester::lab_test;
+use tester::{Findings, lab_test};
 
 use crate::harness::{ELECTION_TIMEOUT, Fixture, Proposal};
 use crate::servers::Cmd;
@@ -82,11 +82,20 @@ fn follower_failure_3b() {
             .propose(second_leader, &Cmd::Int(104))
             .expect("the last leader rejects `propose`")
             .index;
+        check_is_after_committed(index, 3);
         assert_eq!(index, 4, "expected index 4, got {index}");
         labrt::sleep(2 * ELECTION_TIMEOUT);
         fixture.no_agreement(index);
         fixture.finish();
     });
+}
+
+/// Checks an index that the newest leader has given to a command. Its log must contain all entries
+/// up to `committed` (Leader Completeness, Figure 3).
+fn check_is_after_committed(index: u64, committed: u64) {
+    if index <= committed {
+        tester::violation!("`propose` returns index {index}, but entry {committed} is committed");
+    }
 }
 
 /// One leader fails, then the next one.
@@ -163,6 +172,7 @@ fn fail_no_agree_3b() {
             .propose(leader, &Cmd::Int(20))
             .expect("the last leader rejects `propose`")
             .index;
+        check_is_after_committed(index, 1);
         assert_eq!(index, 2, "expected index 2, got {index}");
         labrt::sleep(2 * ELECTION_TIMEOUT);
         fixture.no_agreement(index);
@@ -176,6 +186,7 @@ fn fail_no_agree_3b() {
             .propose(second_leader, &Cmd::Int(30))
             .expect("the last leader rejects `propose`")
             .index;
+        check_is_after_committed(index, 1);
         assert!((2..=3).contains(&index), "unexpected index {index}");
         fixture.commit(&Cmd::Int(1000), fixture.n);
         fixture.finish();
@@ -235,14 +246,19 @@ fn propose_concurrently(fixture: &Fixture) -> Option<()> {
     for Proposal { index, .. } in proposals {
         commands.push(fixture.wait_until_applied_in_term(index, fixture.n, term)?);
     }
-    for value in 100..105 {
-        assert!(
-            commands.contains(&Cmd::Int(value)),
-            "command {value} is missing in {commands:?}, the commands at the indexes that \
-             `propose` gave"
-        );
+    let Some(value) = (100..105).find(|&value| !commands.contains(&Cmd::Int(value))) else {
+        return Some(());
+    };
+
+    // A rejected command is missing too, but then `propose` has promised nothing.
+    let has_accepted_all = commands.len() == 5;
+    if has_accepted_all {
+        Findings::of_run().breaks_safety();
     }
-    Some(())
+    panic!(
+        "command {value} is missing in {commands:?}, the commands at the indexes that `propose` \
+         gave"
+    );
 }
 
 /// A leader reconnects with entries that were never committed.
@@ -408,9 +424,14 @@ fn count_agreements(fixture: &Fixture) -> Option<u64> {
     }
 
     for offset in 1..=ENTRIES {
-        let applied = fixture.wait_until_applied_in_term(first_index + offset, fixture.n, term)?;
+        let index = first_index + offset;
+        let applied = fixture.wait_until_applied_in_term(index, fixture.n, term)?;
         let expected = &commands[offset as usize - 1];
-        assert_eq!(applied, *expected, "wrong value committed for index {}", first_index + offset);
+        if applied != *expected {
+            tester::violation!(
+                "wrong value committed for index {index}: {applied:?}, not {expected:?}"
+            );
+        }
     }
 
     // The course allows each of the three servers one RPC for each entry, and four more.

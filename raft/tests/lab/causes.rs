@@ -196,6 +196,10 @@ impl Fixture {
         // The command may be applied after all, if `propose` is off by one.
         let previous_index = first.index.saturating_sub(1);
         if self.applied_command(previous_index).as_ref() == Some(command) {
+            // In another term, that entry could come from an earlier proposal of an equal command.
+            if self.peers.history.delivered_term(previous_index) == Some(first.term) {
+                Findings::of_run().breaks_safety();
+            }
             return format!(
                 "`propose` gave index {} for the command that is applied at index {previous_index}",
                 first.index

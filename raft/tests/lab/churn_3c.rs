@@ -70,10 +70,11 @@ fn run_churn(fixture: &Fixture) {
         log.insert(fixture.applied_command(index).expect("all servers have applied it"));
     }
     for command in &seen_committed {
-        assert!(
-            log.contains(command),
-            "didn't find a value: {command:?} was committed, but is not in the final log"
-        );
+        if !log.contains(command) {
+            tester::violation!(
+                "didn't find a value: {command:?} was committed, but is not in the final log"
+            );
+        }
     }
     fixture.finish();
 }

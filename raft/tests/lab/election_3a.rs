@@ -61,8 +61,7 @@ fn re_election_3a() {
         // The only server that remains connected has no majority, so it must not be elected.
         fixture.disconnect(second_leader);
         fixture.disconnect(second_leader + 1);
-        labrt::sleep(2 * ELECTION_TIMEOUT);
-        fixture.no_leader();
+        fixture.no_leader_after(2 * ELECTION_TIMEOUT);
 
         // With a second server there is a majority again, and the third must not prevent a leader.
         fixture.reconnect(second_leader + 1);

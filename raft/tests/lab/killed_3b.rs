@@ -2,9 +2,11 @@
 //! that is slow to exit.
 
 use raft::{Index, ProposeError, Role};
-use tester::{assert_eq, lab_test};
+use tester::{assert_eq, fatal, lab_test};
 
-use crate::harness::{Fixture, KilledDisk, Proposal, heartbeats, ms, poll, random_command, secs};
+use crate::harness::{
+    Fixture, KilledDisk, Proposal, SavedStates, heartbeats, ms, poll, random_command, secs,
+};
 use crate::servers::SNAPSHOT_INTERVAL;
 
 /// A service learns that its Raft has stopped because the apply channel closes, even if it still
@@ -42,25 +44,29 @@ fn killed_servers_make_no_majority_3b() {
         for other in (0..3).filter(|&server| server != leader) {
             fixture.raft(other).kill();
         }
+        let killed_states = SavedStates::read(&fixture, &fixture.others::<2>(leader));
 
         // The leader must not be able to commit.
         let Proposal { index, term } =
             fixture.propose(leader, &random_command()).expect("the last leader rejects a command");
         labrt::sleep(secs(3));
-        let count = fixture.count_applied(index);
-        assert!(
-            count == 0,
-            "index {index} was committed without a majority of live servers: two of three are \
-             killed\n\
-             hint: do killed servers answer?"
-        );
+        if fixture.count_applied(index) > 0 {
+            killed_states.mark_if_unchanged();
+            fatal!(
+                "index {index} was committed without a majority of live servers: two of three are \
+                 killed\n\
+                 hint: do killed servers answer?"
+            );
+        }
 
         // It may have stepped down by now, but it cannot have won another election.
         let (current_term, leads) = fixture.peers.state(leader).expect("the server is running");
-        assert!(
-            !leads || current_term == term,
-            "S{leader} was elected in T{current_term}, although both other servers are killed"
-        );
+        if leads && current_term != term {
+            killed_states.mark_if_unchanged();
+            fatal!(
+                "S{leader} was elected in T{current_term}, although both other servers are killed"
+            );
+        }
         fixture.finish();
     });
 }

@@ -30,11 +30,9 @@ fn a_copy_in_memory_does_not_count() {
             tester::spawn(move || fixture.propose(leader, &random_command()))
         };
         labrt::sleep(ms(250));
-        let applied_by = fixture.count_applied(last + 1);
-        assert!(
-            applied_by == 0,
-            "committed before it is saved: it can be on one disk of three only"
-        );
+        if fixture.count_applied(last + 1) > 0 {
+            tester::violation!("committed before it is saved: it can be on one disk of three only");
+        }
 
         // Once the write completes, the cluster must recover.
         disk.set_hanging(false);
@@ -81,11 +79,12 @@ fn propose_while_stepping_down(fixture: &Fixture) -> Option<()> {
 
     for proposer in proposers {
         let term = proposer.join().expect("a panic ends the run").unwrap_or(old_term);
-        assert!(
-            term != new_term,
-            "S{old} accepts a command in T{term}, which S{successor} leads\n\
-             hint: is the role of a leader checked under the same lock as the entry is appended?"
-        );
+        if term == new_term {
+            tester::violation!(
+                "S{old} accepts a command in T{term}, which S{successor} leads\n\
+                 hint: is the role of a leader checked under the same lock as the entry is appended?"
+            );
+        }
     }
     fixture.disk(old).set_write_time(ms(0));
     Some(())

@@ -145,7 +145,9 @@ fn snapshot_all_crash_3d() {
             let before = fixture.commit_on_all();
             fixture.restart_all();
             let after = fixture.commit_on_all();
-            assert!(after > before, "index decreased from {before} to {after}");
+            if after <= before {
+                tester::violation!("index decreased from {before} to {after}");
+            }
         }
         fixture.finish();
     });

@@ -83,12 +83,13 @@ fn restart_after_adopting_a_term(fixture: &Fixture) -> Option<()> {
     fixture.shut_down(latecomer);
     fixture.restart(latecomer);
     let after = fixture.term_if_up(latecomer)?;
-    assert!(
-        after >= before,
-        "S{latecomer} was in T{before}, and starts in T{after}\n\
-         hint: perhaps the term is not saved when a server adopts it, or not restored \
-         (Figure 2, Persistent state)"
-    );
+    if after < before {
+        tester::violation!(
+            "S{latecomer} was in T{before}, and starts in T{after}\n\
+             hint: perhaps the term is not saved when a server adopts it, or not restored \
+             (Figure 2, Persistent state)"
+        );
+    }
     Some(())
 }
 

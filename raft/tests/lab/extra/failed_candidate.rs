@@ -27,12 +27,13 @@ fn a_candidate_with_a_failed_disk_asks_nobody() {
 
         // The voter can know the candidate's new term only from a RequestVote.
         let voter_term = fixture.status(voter).term;
-        assert!(
-            Some(voter_term) <= newest_term_before || fixture.status(candidate).term != voter_term,
-            "S{voter} has entered T{}, the term of S{candidate}, whose writes all fail\n\
-             hint: does a candidate ask for votes although it could not save its term?",
-            voter_term.get()
-        );
+        if Some(voter_term) > newest_term_before && fixture.status(candidate).term == voter_term {
+            tester::violation!(
+                "S{voter} has entered T{}, the term of S{candidate}, whose writes all fail\n\
+                 hint: does a candidate ask for votes although it could not save its term?",
+                voter_term.get()
+            );
+        }
         fixture.finish();
     });
 }

@@ -112,7 +112,7 @@ fn check_indexes(fixture: &Fixture, last_index: u64, promised_indexes: &BTreeMap
             && let Some(&promised) = promised_indexes.get(&command)
             && promised != index
         {
-            panic!(
+            tester::violation!(
                 "a command is delivered at index {index}, but `propose` has returned index \
                  {promised} for it\n\
                  hint: is the index read under the same lock as the command is appended?"

@@ -2,10 +2,12 @@
 //!
 //! Figures and sections are those of the extended Raft paper.
 
-use tester::lab_test;
+use tester::{fatal, lab_test};
 
 use super::{three_servers, three_servers_with_snapshots};
-use crate::harness::{KilledDisk, Proposal, holds_within, random_command, secs, wait_up_to};
+use crate::harness::{
+    KilledDisk, Proposal, SavedStates, holds_within, random_command, secs, wait_up_to,
+};
 use crate::killed_3b::{Victim, use_a_killed_server};
 
 /// A leader adopts a later term from a candidate that it cannot vote for, and is killed with its
@@ -32,16 +34,19 @@ fn a_killed_server_casts_no_unused_vote_3b() {
         }
 
         let disk = KilledDisk::kill(&fixture, killed);
+        let killed_state = SavedStates::read(&fixture, &[killed]);
         let old_term = fixture.status(candidate).term;
 
         // The other follower has the whole log, so a live server would vote for it.
         fixture.partition(&[&[behind], &[killed, candidate]]);
         let is_elected = || fixture.leads_after(candidate, old_term.get());
-        assert!(
-            !holds_within(secs(2), is_elected),
-            "S{candidate} is elected, although it can reach only S{killed}, which is killed\n\
-             hint: does a killed server grant a vote in its current term?"
-        );
+        if holds_within(secs(2), is_elected) {
+            killed_state.mark_if_unchanged();
+            fatal!(
+                "S{candidate} is elected, although it can reach only S{killed}, which is killed\n\
+                 hint: does a killed server grant a vote in its current term?"
+            );
+        }
         disk.check_unchanged();
 
         // The two live servers must make progress, although the killed one rejects every request.

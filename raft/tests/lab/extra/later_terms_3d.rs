@@ -51,12 +51,13 @@ fn change_term_after_snapshot(fixture: &Fixture) -> Option<()> {
     wait_up_to(secs(1), || fixture.status(old_leader).term >= term)?;
 
     for server in [old_leader, new_leader, third_server(old_leader, new_leader)] {
-        assert!(
-            has_snapshot(server) || !had_snapshot[server],
-            "S{server} had a snapshot on its disk, and has none after the election of T{}\n\
-             hint: does every `save` pass the current snapshot? `None` deletes it",
-            term.get()
-        );
+        if !has_snapshot(server) && had_snapshot[server] {
+            tester::violation!(
+                "S{server} had a snapshot on its disk, and has none after the election of T{}\n\
+                 hint: does every `save` pass the current snapshot? `None` deletes it",
+                term.get()
+            );
+        }
     }
     Some(())
 }

@@ -115,12 +115,13 @@ fn check_log_is_discarded(
     let is_elected = holds_within(secs(10), || fixture.is_leader(deposed));
     fixture.set_clock_rate(deposed, NORMAL_CLOCK);
 
-    // Stale entries at the end of its log would make the others refuse their votes.
+    // Stale entries at the end of its log would make the others refuse their votes. They follow
+    // another entry than before, which violates Log Matching (Figure 3).
     let hint = "hint: is the whole log discarded unless it contains the snapshot's last entry with \
                 the same term (Figure 13, steps 6 and 7)?";
     let had_longer_log = stale.last_index > last_index;
     if !is_elected && had_longer_log && has_saved(&fixture.disk(deposed), &stale.command.encode()) {
-        panic!(
+        tester::violation!(
             "S{deposed} has applied entry {last_index}, still has conflicting entries on its \
              disk, and is not elected within 10 s\n\
              {hint}"
@@ -136,12 +137,13 @@ fn check_log_is_discarded(
     // The index of its next entry shows how long its log is.
     let next_index = fixture.propose(deposed, &random_command())?.index;
     let has_kept_stale_entries = had_longer_log && next_index == stale.last_index + 1;
-    assert!(
-        !has_kept_stale_entries,
-        "S{deposed} has applied entry {last_index}, and its next entry gets index {next_index}, \
-         as if it had kept its conflicting entries\n\
-         {hint}"
-    );
+    if has_kept_stale_entries {
+        tester::violation!(
+            "S{deposed} has applied entry {last_index}, and its next entry gets index {next_index}, \
+             as if it had kept its conflicting entries\n\
+             {hint}"
+        );
+    }
     Some(())
 }
 

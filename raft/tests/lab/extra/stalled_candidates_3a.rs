@@ -107,6 +107,7 @@ impl Scenario {
         let learnt = format!("S{candidate} has learnt of T{term} from S{ahead}'s reply");
 
         let finding = Finding::new("a follower sends no requests", observed)
+            .not_safety()
             .servers([candidate, voter])
             .event(adopted_at, candidate, learnt)
             .last_call(server_name(candidate), server_name(voter))
@@ -162,13 +163,14 @@ fn a_candidate_leads_only_the_term_that_it_won_3a() {
         watch(|| {
             let Some(term) = fixture.led_term(candidate) else { return };
             let [first_voter, second_voter] = voters;
-            assert!(
-                fixture.term_of(first_voter) >= term || fixture.term_of(second_voter) >= term,
-                "S{candidate} leads T{term} without the votes of a majority: S{first_voter} and \
-                 S{second_voter}, half of the group, have not reached that term (§5.2)\n\
-                 hint: is half of the group taken for a majority? Or is the lock released between \
-                 the count of the votes and the change of the role?"
-            );
+            if fixture.term_of(first_voter) < term && fixture.term_of(second_voter) < term {
+                tester::violation!(
+                    "S{candidate} leads T{term} without the votes of a majority: S{first_voter} and \
+                     S{second_voter}, half of the group, have not reached that term (§5.2)\n\
+                     hint: is half of the group taken for a majority? Or is the lock released between \
+                     the count of the votes and the change of the role?"
+                );
+            }
         });
         sim::set_pauses(None);
         scenario.finish();

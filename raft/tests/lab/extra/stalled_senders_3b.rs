@@ -162,6 +162,7 @@ fn check_follower(
         let stalls = format!("S{sender} gets a proposal, and the test stalls its tasks");
 
         let finding = Finding::new("a request carries no entry of a later term", observed)
+            .not_safety()
             .servers([sender, follower])
             .event(stalled_at, sender, stalls)
             .last_call(server_name(sender), server_name(follower))

@@ -72,7 +72,6 @@ fn depose_during_proposals(fixture: &Fixture) -> Option<()> {
 fn describe_wrong_acceptance(old: usize, new: usize, term: u64, elected_at: Duration) -> Finding {
     let observed = format!("`propose` at S{old} accepts a command in T{term}, which S{new} leads");
     Finding::new("`propose` returns `NotLeader` unless it leads", observed)
-        .not_safety()
         .servers([old, new])
         .event(elected_at, new, format!("S{new} leads T{term}, and S{old} does not know"))
         .event(elected_at, old, format!("S{old} is reconnected during many proposals"))

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use labrt::Persister;
-use tester::{Facts, ServerName, run_time};
+use tester::{Facts, Findings, ServerName, run_time};
 
 use super::{Fixture, ms};
 
@@ -25,6 +25,33 @@ impl DiskSummary {
             header: disk.header(),
             raft_state_bytes: disk.raft_state_size(),
             snapshot_bytes: disk.snapshot_size(),
+        }
+    }
+}
+
+/// What the disks of some killed servers hold, before requests reach them.
+pub struct SavedStates(Vec<(Persister, DiskSummary)>);
+
+impl SavedStates {
+    pub fn read(fixture: &Fixture, servers: &[usize]) -> SavedStates {
+        let mut states = Vec::new();
+        for &server in servers {
+            let disk = fixture.disk(server);
+            let summary = DiskSummary::read(&disk);
+            states.push((disk, summary));
+        }
+        SavedStates(states)
+    }
+
+    /// Call this before failing a test because a vote or a copy of one of these servers has
+    /// counted. That violates safety if none of them has saved anything since. Otherwise they have
+    /// merely ignored `kill`, and the majority was real. Empty disks prove nothing before part 3C.
+    pub fn mark_if_unchanged(&self) {
+        let is_unchanged = |(disk, before): &(Persister, DiskSummary)| {
+            before.raft_state_bytes > 0 && DiskSummary::read(disk) == *before
+        };
+        if self.0.iter().all(is_unchanged) {
+            Findings::of_run().breaks_safety();
         }
     }
 }

@@ -4,8 +4,10 @@
 //! others have replaced it, so several peers can lead at once, but never in the same term.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use raft::Status;
+use raft::{Role, Status};
+use tester::{Findings, run_time};
 
 use super::{Fixture, ms};
 
@@ -43,12 +45,36 @@ impl Fixture {
 
     /// No connected peer may believe that it is the leader.
     pub fn no_leader(&self) {
+        self.check_nobody_leads(run_time());
+    }
+
+    /// Waits for `time`, and then checks like [`Fixture::no_leader`]. The connected peers must be
+    /// too few for a majority.
+    pub fn no_leader_after(&self, time: Duration) {
+        let without_majority_since = run_time();
+        labrt::sleep(time);
+        self.check_nobody_leads(without_majority_since);
+    }
+
+    fn check_nobody_leads(&self, without_majority_since: Duration) {
         for server in (0..self.n).filter(|&server| self.is_connected(server)) {
-            if self.is_leader(server) {
-                panic!(
-                    "expected no leader among connected servers, but {server} claims to be leader"
-                );
-            }
+            let Some(term) = self.led_term(server) else { continue };
+            self.mark_if_elected_since(without_majority_since, server, term);
+            panic!("expected no leader among connected servers, but {server} claims to be leader");
+        }
+    }
+
+    /// Call this before failing a test because `server` leads `term`, although no majority could
+    /// vote for it after the time `since`. That violates safety only if the election began later,
+    /// because the server may also be slow to count earlier votes, or to step down.
+    pub fn mark_if_elected_since(&self, since: Duration, server: usize, term: u64) {
+        /// A new role is seen within this time.
+        const DELAY: Duration = ms(100);
+
+        let took_role_at = |role| self.group().took_role_at(server, term, role);
+        let began_at = took_role_at(Role::Candidate).or_else(|| took_role_at(Role::Leader));
+        if began_at.is_some_and(|began_at| began_at > since + DELAY) {
+            Findings::of_run().breaks_safety();
         }
     }
 

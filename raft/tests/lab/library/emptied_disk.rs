@@ -11,7 +11,7 @@ use labrpc::LinkFaults;
 use raft::consensus::Rules;
 use raft::{ServerId, Tuning};
 use tester::nemesis::{Limits, Schedule};
-use tester::{ClusterOptions, assert_eq, lab_test};
+use tester::{ClusterOptions, lab_test};
 
 use super::start_tuned;
 use crate::harness::{
@@ -46,7 +46,9 @@ fn check_group_waits_for(fixture: &Fixture, leader: usize, index: u64, command: 
     fixture.restart(leader);
     fixture.commit_on_all();
     fixture.wait_until_applied(index, 3);
-    assert_eq!(fixture.applied_command(index), Some(command));
+    if fixture.applied_command(index) != Some(command) {
+        tester::violation!("another command has replaced the committed entry {index}");
+    }
     fixture.finish();
 }
 
@@ -208,11 +210,12 @@ fn expose_to_deposed_leader(fixture: &Fixture, restarts: usize) -> Option<()> {
     fixture.propose(deposed, &random_command());
     let raft = fixture.raft(deposed);
     let read = raft.call(|raft| raft.read_index(ms(700)));
-    assert!(
-        read.is_err(),
-        "S{deposed} was deposed and answers a read, confirmed by S{emptied}, which has lost its \
-         disk and with it the new term"
-    );
+    if read.is_ok() {
+        tester::violation!(
+            "S{deposed} was deposed and answers a read, confirmed by S{emptied}, which has lost its \
+             disk and with it the new term"
+        );
+    }
 
     // After each start, leave time for a wrong recovery to complete and for the write to commit.
     labrt::sleep(ms(800));

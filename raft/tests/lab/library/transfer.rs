@@ -185,7 +185,9 @@ fn a_target_that_learns_of_it_late_does_not_win() {
             fixture.set_link(leader, target, LinkFaults::default());
             fixture.commit_on_all();
             fixture.wait_until_applied(index, 3);
-            assert_eq!(fixture.applied_command(index), Some(command), "the entry at {index}");
+            if fixture.applied_command(index) != Some(command) {
+                tester::violation!("another command has replaced the committed entry {index}");
+            }
         }
         fixture.finish();
     });
@@ -292,7 +294,9 @@ impl LeaderWatch {
         while !*self.should_stop.lock() {
             if let Some((term, true)) = peers.state(server) {
                 let leader = *self.leader_by_term.lock().entry(term).or_insert(server);
-                assert_eq!(leader, server, "term {term} has two leaders");
+                if leader != server {
+                    tester::violation!("term {term} has two leaders: {leader} and {server}");
+                }
             }
             labrt::sleep(ms(1));
         }

@@ -3,8 +3,6 @@
 //! A test decides that a rule is broken, and passes in what it has seen. Reporting it fails the
 //! test with a [`Finding`]: the rule, a line of facts, and the timed events that led there. The
 //! texts write S1 for server 1 and T2 for term 2, and times count from the start of the run.
-//!
-//! `not_safety` marks a mistake that loses no data, and so costs only the points of its test.
 
 use std::time::Duration;
 
@@ -94,11 +92,14 @@ pub(super) fn report_wrong_rejection(
 ) {
     let observed = format!("S{follower} is a {role:?}, and `propose` returns {result:?}");
 
-    let finding = Finding::new("`propose` returns `NotLeader` unless it leads", observed)
-        .not_safety()
+    let mut finding = Finding::new("`propose` returns `NotLeader` unless it leads", observed)
         .servers([follower])
         .event(called_at, follower, format!("S{follower} is a {role:?}"))
         .event(called_at, follower, "`propose` is called")
         .event(run_time(), follower, format!("`propose` returns {result:?}"));
+    // A follower that accepts a command acts as a leader, whereas a wrong error promises nothing.
+    if result.is_err() {
+        finding = finding.not_safety();
+    }
     Findings::of_run().fail(finding);
 }

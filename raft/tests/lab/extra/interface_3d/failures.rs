@@ -3,8 +3,6 @@
 //! A test decides that a rule is broken, and passes in what it has seen. Reporting it fails the
 //! test with a [`Finding`]: the rule, a line of facts, and the timed events that led there. The
 //! texts write S1 for server 1 and T2 for term 2, and times count from the start of the run.
-//!
-//! `not_safety` marks a mistake that loses no data, and so costs only the points of its test.
 
 use std::time::Duration;
 

@@ -4,8 +4,7 @@
 //! test with a [`Finding`]: the rule, a line of facts, and the timed events that led there. The
 //! texts write S1 for server 1 and T2 for term 2, and times count from the start of the run.
 //!
-//! `not_safety` marks a mistake that loses no data, and so costs only the points of its test. A
-//! test sees a new role only when it polls, so `took_role_at` supplies the earlier, exact time
+//! A test sees a new role only when it polls, so `took_role_at` supplies the earlier, exact time
 //! where the simulator has recorded it.
 
 use std::time::Duration;
@@ -131,6 +130,7 @@ impl StillCandidate {
         );
 
         let finding = Finding::new("a later term makes a server a follower", observed)
+            .not_safety()
             .servers([candidate, ahead])
             .event(
                 self.connected_at,

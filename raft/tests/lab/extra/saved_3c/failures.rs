@@ -85,6 +85,7 @@ pub(super) fn report_restored_role(
     let observed = format!("S{leader} has led T{term}, and restarts as a {role:?} in it");
 
     let finding = Finding::new("a server starts as a follower", observed)
+        .not_safety()
         .servers([leader])
         .event(led_at, leader, format!("S{leader} leads T{term}"))
         .event(restarted_at, leader, format!("S{leader} is killed, and starts from its disk"))

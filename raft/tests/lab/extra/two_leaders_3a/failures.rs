@@ -35,6 +35,7 @@ impl NeedlessStepDown {
 
         let rule = "only a later term deposes a leader, not a request from a lower term";
         let finding = Finding::new(rule, observed)
+            .not_safety()
             .servers([new_leader, old_leader])
             .event(self.elected_at, new_leader, format!("S{new_leader} leads T{term}"))
             .event(
@@ -67,6 +68,7 @@ impl IgnoredTerm {
         );
 
         let finding = Finding::new("a higher term in any request is adopted", observed)
+            .not_safety()
             .servers([old_leader, new_leader])
             .event(
                 self.elected_at,
