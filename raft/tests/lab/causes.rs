@@ -276,7 +276,8 @@ impl Fixture {
             Some(entry_term) if entry_term < self.term_of(leader) => Diagnosis::new(
                 format!("and an election has ended T{entry_term}, the term of the entry"),
                 "a new leader commits it only with an entry of its own term (§5.4.2). If nothing \
-                 has failed, does each AppendEntries restart the election timer?",
+                 has failed, do heartbeats come well within the election timeout, and does each \
+                 AppendEntries restart the election timer?",
             ),
             _ => Diagnosis::new(
                 format!("and the leader S{leader} does not apply what a follower has applied"),
@@ -300,13 +301,14 @@ impl Fixture {
         let has_all_entries = self.is_on_disk(behind, command)
             && latest_command.is_none_or(|latest| has_saved(&self.disk(behind), &latest.encode()));
 
+        let follower_snapshot = self.disk(behind).read_snapshot();
         if has_all_entries {
             Diagnosis::new(
                 format!("and S{behind} does not catch up, though its disk has the command"),
                 "does it take over the leader's commit index, and wake the task that applies \
                  (AppendEntries, 5)? Or does the leader send it a wrong prevLogIndex, or nothing?",
             )
-        } else if !snapshot.is_empty() && self.disk(behind).read_snapshot() == snapshot {
+        } else if !snapshot.is_empty() && follower_snapshot == snapshot {
             Diagnosis::new(
                 format!(
                     "and S{behind} does not catch up, though it has the same snapshot as the \
@@ -320,6 +322,15 @@ impl Fixture {
                 format!("and S{behind} does not catch up with the leader's snapshot"),
                 "does the leader send its snapshot, and do both go on after its last index and \
                  term (§7, Figure 13)?",
+            )
+        } else if snapshot_index(&follower_snapshot) > snapshot_index(&snapshot) {
+            // Only then can the leader still send entries that the follower has discarded.
+            Diagnosis::new(
+                format!(
+                    "and S{behind} does not catch up, and has a newer snapshot than the leader"
+                ),
+                "does it accept a request whose prevLogIndex lies inside its snapshot, and append \
+                 the entries after the snapshot (3D, requirement 8)?",
             )
         } else {
             // There is no hint, because either the leader or the follower may be at fault. The

@@ -2,6 +2,7 @@
 //!
 //! A scenario returns `None` if it cannot set up its situation, which is not a failure.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use tester::{Finding, Findings, TestOptions, lab_test, require_simulator, run_time, stall_tasks};
@@ -159,24 +160,74 @@ fn release_old_messages(fixture: &Fixture) -> Option<()> {
         return None;
     }
 
-    if holds_within(HOLD_TIME + heartbeats(1), || !leadership.lasts(fixture)) {
-        let term = leadership.term;
-        let observed = format!(
-            "T{term} of the leader S{leader} has ended, although all links work, and only messages \
-             of earlier terms were delayed"
-        );
-        let finding = Finding::new("while nothing fails, the leader stays in office", observed)
-            .not_safety()
-            .servers([leader])
-            .event(held_at, leader, "the test holds back requests during two changes of leader")
-            .event(release_at, leader, "these requests begin to arrive, and are answered")
-            .hint(
-                "does a server change its role for a request of an earlier term, or for the reply \
-                 to one? Only a higher term makes a leader step down",
-            );
-        Findings::of_run().fail(finding);
+    let silence = Silence::new(fixture, leader);
+    let has_ended = holds_within(HOLD_TIME + heartbeats(1), || {
+        silence.measure(fixture);
+        !leadership.lasts(fixture)
+    });
+    if has_ended {
+        report_end_of_term(leadership, held_at, release_at, silence.longest.get());
     }
     Some(())
+}
+
+/// Measures the longest time for which a server has sent no request. Counting at the receivers
+/// would include the delayed requests.
+struct Silence {
+    sender: String,
+    calls: Cell<u64>,
+    last_call_at: Cell<Duration>,
+    longest: Cell<Duration>,
+}
+
+impl Silence {
+    fn new(fixture: &Fixture, server: usize) -> Silence {
+        let sender = fixture.group().server_name(server).to_string();
+        let calls = Cell::new(fixture.cluster.network().traffic_of(&sender).calls);
+        Silence { sender, calls, last_call_at: Cell::new(run_time()), longest: Cell::default() }
+    }
+
+    fn measure(&self, fixture: &Fixture) {
+        self.longest.set(self.longest.get().max(run_time() - self.last_call_at.get()));
+        let calls = fixture.cluster.network().traffic_of(&self.sender).calls;
+        if self.calls.replace(calls) < calls {
+            self.last_call_at.set(run_time());
+        }
+    }
+}
+
+/// Fails the test because a term has ended while the delayed requests arrived. If the leader has
+/// left out heartbeats, these requests are probably not to blame.
+fn report_end_of_term(
+    leadership: Leadership,
+    held_at: Duration,
+    release_at: Duration,
+    longest_silence: Duration,
+) {
+    let Leadership { leader, term } = leadership;
+    let observed = format!(
+        "T{term} of the leader S{leader} has ended, although all links work, and only messages of \
+         earlier terms were delayed"
+    );
+    let hint = if longest_silence > heartbeats(2) {
+        format!(
+            "S{leader} has sent no request for {} ms. Do its heartbeats come about every 100 ms, \
+             well within the shortest election timeout?",
+            longest_silence.as_millis()
+        )
+    } else {
+        "does a server change its role for a request of an earlier term, or for the reply to one? \
+         Only a higher term makes a leader step down"
+            .to_owned()
+    };
+
+    let finding = Finding::new("while nothing fails, the leader stays in office", observed)
+        .not_safety()
+        .servers([leader])
+        .event(held_at, leader, "the test holds back requests during two changes of leader")
+        .event(release_at, leader, "these requests begin to arrive, and are answered")
+        .hint(hint);
+    Findings::of_run().fail(finding);
 }
 
 /// Holds all requests back until `release_at` or a little later, and then lets `winner` be elected.
