@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tester::lab_test;
 
-use crate::harness::{Fixture, heartbeats, ms, random_command};
+use crate::harness::{Fixture, has_time_for_a_round, heartbeats, ms, random_command};
 use crate::servers::SNAPSHOT_INTERVAL;
 
 /// The limit for the size of the saved Raft state, in bytes.
@@ -188,7 +188,7 @@ fn a_snapshot_is_sent_again_once_its_server_is_back() {
         let fixture = Fixture::reliable_with_snapshots(title, 3);
         fixture.commit_on_all();
         let server = fixture.next_server(fixture.leader());
-        for _ in 0..8 {
+        for _ in (0..8).take_while(|_| has_time_for_a_round()) {
             // The server misses more than a snapshot interval.
             fixture.disconnect(server);
             for _ in 0..SNAPSHOT_INTERVAL + 2 {

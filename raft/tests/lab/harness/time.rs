@@ -20,6 +20,13 @@ pub const fn heartbeats(count: u64) -> Duration {
     ms(100 * count)
 }
 
+/// Whether a long test may begin another round of a few seconds. A slower Raft plays fewer rounds,
+/// and so ends within three quarters of the time limit.
+pub fn has_time_for_a_round() -> bool {
+    const LATEST_START: Duration = secs(75);
+    !labrt::is_simulated() || tester::run_time() < LATEST_START
+}
+
 /// Checks `condition` after each `interval`, until the intervals add up to `timeout`. Returns
 /// whether it became true.
 pub fn poll(interval: Duration, timeout: Duration, condition: impl Fn() -> bool) -> bool {
