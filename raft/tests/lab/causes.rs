@@ -324,7 +324,7 @@ impl Fixture {
                  term (§7, Figure 13)?",
             )
         } else if snapshot_index(&follower_snapshot) > snapshot_index(&snapshot) {
-            // Only then can the leader still send entries that the follower has discarded.
+            // The leader may still be sending entries that the follower has discarded.
             Diagnosis::new(
                 format!(
                     "and S{behind} does not catch up, and has a newer snapshot than the leader"

@@ -82,7 +82,8 @@ fn propose_while_stepping_down(fixture: &Fixture) -> Option<()> {
         if term == new_term {
             tester::violation!(
                 "S{old} accepts a command in T{term}, which S{successor} leads\n\
-                 hint: is the role of a leader checked under the same lock as the entry is appended?"
+                 hint: is the role of a leader checked under the same lock as the entry is \
+                 appended?"
             );
         }
     }

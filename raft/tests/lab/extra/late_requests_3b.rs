@@ -48,7 +48,8 @@ fn check_keeps_entry(fixture: &Fixture, follower: usize, index: u64, command: &C
     if holds_within(secs(1), || was_saved && !has_saved(&disk, &bytes)) {
         tester::violation!(
             "S{follower} has acknowledged and applied entry {index}, and has then removed it from \
-             its disk: a log loses only entries that conflict with the leader's (AppendEntries, 3)\n\
+             its disk: a log loses only entries that conflict with the leader's (AppendEntries, \
+             3)\n\
              hint: does a delayed request cut off the entries after its own?"
         );
     }

@@ -139,8 +139,8 @@ fn check_log_is_discarded(
     let has_kept_stale_entries = had_longer_log && next_index == stale.last_index + 1;
     if has_kept_stale_entries {
         tester::violation!(
-            "S{deposed} has applied entry {last_index}, and its next entry gets index {next_index}, \
-             as if it had kept its conflicting entries\n\
+            "S{deposed} has applied entry {last_index}, and its next entry gets index \
+             {next_index}, as if it had kept its conflicting entries\n\
              {hint}"
         );
     }

@@ -165,10 +165,10 @@ fn a_candidate_leads_only_the_term_that_it_won_3a() {
             let [first_voter, second_voter] = voters;
             if fixture.term_of(first_voter) < term && fixture.term_of(second_voter) < term {
                 tester::violation!(
-                    "S{candidate} leads T{term} without the votes of a majority: S{first_voter} and \
-                     S{second_voter}, half of the group, have not reached that term (§5.2)\n\
-                     hint: is half of the group taken for a majority? Or is the lock released between \
-                     the count of the votes and the change of the role?"
+                    "S{candidate} leads T{term} without the votes of a majority: S{first_voter} \
+                     and S{second_voter}, half of the group, have not reached that term (§5.2)\n\
+                     hint: is half of the group taken for a majority? Or is the lock released \
+                     between the count of the votes and the change of the role?"
                 );
             }
         });

@@ -212,8 +212,8 @@ fn expose_to_deposed_leader(fixture: &Fixture, restarts: usize) -> Option<()> {
     let read = raft.call(|raft| raft.read_index(ms(700)));
     if read.is_ok() {
         tester::violation!(
-            "S{deposed} was deposed and answers a read, confirmed by S{emptied}, which has lost its \
-             disk and with it the new term"
+            "S{deposed} was deposed and answers a read, confirmed by S{emptied}, which has lost \
+             its disk and with it the new term"
         );
     }
 
