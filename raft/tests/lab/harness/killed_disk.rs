@@ -36,7 +36,7 @@ impl SavedStates {
     pub fn read(fixture: &Fixture, servers: &[usize]) -> SavedStates {
         let mut states = Vec::new();
         for &server in servers {
-            let disk = fixture.disk(server);
+            let disk = fixture.peers.disk(server);
             let summary = DiskSummary::read(&disk);
             states.push((disk, summary));
         }
