@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use labrt::oneshot::{self, Receiver};
+use tester::violation;
 
 /// How long the calls in the minority are watched, during which they must not return.
 const MINORITY_WAIT: Duration = Duration::from_secs(1);
@@ -33,12 +34,16 @@ impl<P: Send + 'static, G: Send + 'static> MinorityCalls<P, G> {
         MinorityCalls { get_result, put_result }
     }
 
-    /// Fails the test if either call returns within [`MINORITY_WAIT`].
+    /// Fails the test if either call returns within [`MINORITY_WAIT`]. That violates safety,
+    /// because the harness has already failed a call that gives up instead of returning an answer.
     #[track_caller]
     pub fn check_blocked(&self) {
-        let put = self.put_result.recv_timeout(MINORITY_WAIT);
-        assert!(put.is_err(), "a Put in the minority completed");
-        assert!(self.get_result.try_recv().is_err(), "a Get in the minority completed");
+        if self.put_result.recv_timeout(MINORITY_WAIT).is_ok() {
+            violation!("a Put in the minority completed");
+        }
+        if self.get_result.try_recv().is_ok() {
+            violation!("a Get in the minority completed");
+        }
     }
 
     /// Fails the test unless both calls return in time. Returns the result of the Put.

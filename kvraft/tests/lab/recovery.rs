@@ -16,7 +16,8 @@ use std::time::Duration;
 use kvapi::Version;
 use labrt::JoinHandle;
 use rsm::StateMachine;
-use tester::kv::{KvHarness, make_keys};
+use tester::Findings;
+use tester::kv::{KvHarness, is_answer, make_keys};
 use tester::nemesis::{self, LIVENESS};
 
 use crate::harness::{Found, Running, Versioned};
@@ -143,6 +144,9 @@ fn compare_answers(harness: &KvHarness, server: usize, keys: &[String]) {
         }
         _ => "",
     };
+    if is_answer(server_answer) && is_answer(peer_answer) {
+        Findings::of_run().breaks_safety();
+    }
     tester::fatal!(
         "Get({}) returned {} at S{server}, and {} at S{peer}; this breaks the rule \"all servers \
          reach the same state\"{hint}",

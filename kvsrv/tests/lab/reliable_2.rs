@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Version};
-use tester::kv::ClientResult;
-use tester::{assert_eq, lab_test};
+use tester::kv::{ClientResult, check_result};
+use tester::lab_test;
 
 use crate::harness::{Network, set_up};
 
@@ -21,17 +21,18 @@ fn reliable_put_2() {
         let clerk = harness.make_clerk();
 
         // Version 0 creates a key, but only once.
-        assert_eq!(clerk.put("k", VALUE, Version::ZERO), Ok(()));
-        assert_eq!(clerk.get("k"), Ok((VALUE.to_owned(), Version::new(1))));
-        assert_eq!(
+        check_result("Put(k, version 0)", clerk.put("k", VALUE, Version::ZERO), Ok(()));
+        check_result("Get(k)", clerk.get("k"), Ok((VALUE.to_owned(), Version::new(1))));
+        check_result(
+            "Put(k, version 0) when k has version 1, on a reliable network,",
             clerk.put("k", VALUE, Version::ZERO),
             Err(Error::Version),
-            "Put(k, version 0) when k has version 1, on a reliable network"
         );
 
         // No other version creates a key.
-        assert_eq!(clerk.put("y", VALUE, Version::new(1)), Err(Error::NoKey));
-        assert_eq!(clerk.get("y"), Err(Error::NoKey));
+        let result = clerk.put("y", VALUE, Version::new(1));
+        check_result("Put(y, version 1) of a missing key", result, Err(Error::NoKey));
+        check_result("Get(y) of a missing key", clerk.get("y"), Err(Error::NoKey));
         harness.cleanup();
     });
 }

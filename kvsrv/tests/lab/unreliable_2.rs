@@ -6,7 +6,7 @@
 
 use kvapi::{Error, Version};
 use tester::kv::{KvHarness, TestClerk};
-use tester::{assert_eq, lab_test};
+use tester::{fatal, lab_test};
 
 use crate::harness::{Network, set_up};
 
@@ -29,7 +29,13 @@ fn unreliable_net_2() {
 
             // Exactly one Put has taken effect, and it was the first, whose value is 0.
             let (new_version, value) = harness.get_json::<u64>(&clerk, KEY);
-            assert_eq!((new_version, value), (version.next(), 0));
+            if (new_version, value) != (version.next(), 0) {
+                harness.classify_failure(KEY);
+                fatal!(
+                    "Get({KEY}) gave {value} at version {new_version}, expected 0 at version {}",
+                    version.next()
+                );
+            }
         }
 
         assert!(
@@ -49,7 +55,12 @@ fn put_until_certain(harness: &KvHarness, clerk: &TestClerk, version: Version) -
         let result = harness.put_json(clerk, KEY, &attempt, version);
         if result != Err(Error::Maybe) {
             let expected = if attempt == 0 { Ok(()) } else { Err(Error::Version) };
-            assert_eq!(result, expected, "version {version}, Put number {attempt}");
+            if result != expected {
+                harness.classify_failure(KEY);
+                fatal!(
+                    "version {version}, Put number {attempt} gave {result:?}, expected {expected:?}"
+                );
+            }
             return attempt;
         }
         attempt += 1;

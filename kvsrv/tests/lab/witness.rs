@@ -22,6 +22,7 @@ use kvapi::{Clerk, Error, Put, PutReply, Version};
 use labrpc::{Answer, ClientEnd, Method, Request, Transport};
 use labrt::Instant;
 use parking_lot::Mutex;
+use tester::kv::is_answer;
 use tester::{Client, Finding, Findings, run_time};
 
 pub use self::server::ServerWitness;
@@ -267,6 +268,9 @@ impl CheckedClerk {
         put: AnsweredPut,
     ) -> Finding {
         let AnsweredPut { attempt, sent_at, .. } = put;
+        // An `ErrVersion` that the server has given too may be true: the first copy of a retry may
+        // have been lost. If it is false, the history will show that.
+        let is_invented = is_answer(&result) && result != put.answer;
         let result = describe_outcome(result);
         let answer = describe_outcome(put.answer);
         let observed = format!(
@@ -274,12 +278,13 @@ impl CheckedClerk {
              {answer}"
         );
 
-        // A certain result for a rejected retry may be untrue, so that mistake breaks safety.
-        let finding = if put.answer == Err(Error::Version) && attempt > 1 {
-            Finding::new(REJECTED_RETRY_RULE, observed)
-        } else {
-            Finding::new(CERTAIN_ANSWER_RULE, observed).not_safety()
-        };
+        let is_rejected_retry = put.answer == Err(Error::Version) && attempt > 1;
+        let rule = if is_rejected_retry { REJECTED_RETRY_RULE } else { CERTAIN_ANSWER_RULE };
+        let mut finding = Finding::new(rule, observed);
+        if !is_invented {
+            finding = finding.not_safety();
+        }
+
         let node = &self.node;
         finding
             .nodes([node])
@@ -291,6 +296,10 @@ impl CheckedClerk {
         match self.on_violation {
             OnViolation::Fail => self.findings.fail(finding),
             OnViolation::Record if finding.is_safety() => self.findings.record_violation(finding),
+            // This mistake is likely to cause a wrong result, whose report it should then lead.
+            OnViolation::Record if finding.rule() == REJECTED_RETRY_RULE => {
+                self.findings.record(finding)
+            }
             OnViolation::Record => self.findings.warn(finding),
         }
     }

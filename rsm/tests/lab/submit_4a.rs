@@ -77,11 +77,12 @@ fn leader_partition_4a() {
         fixture.group().partition(&majority, &minority);
         let done = notify_when_done(fixture.spawn(INTERRUPTED_CALLERS, move |fixture| {
             let outcome = fixture.rsm(leader).call(|rsm| rsm.submit(Request::Dec));
-            assert!(
-                outcome.is_err(),
-                "`submit` in a minority returns {outcome:?}; this breaks the rule \
-                 \"{OWN_REPLY_RULE}\""
-            );
+            if outcome.is_ok() {
+                tester::violation!(
+                    "`submit` in a minority returns {outcome:?}; this breaks the rule \
+                     \"{OWN_REPLY_RULE}\""
+                );
+            }
         }));
         labrt::sleep(Duration::from_millis(10));
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use kvapi::{Clerk as _, Error, Version};
 use labrt::channel::{self, Sender};
 use shardkv::ShardId;
-use tester::fatal;
-use tester::kv::TestClerk;
+use tester::kv::{TestClerk, is_answer};
+use tester::{Findings, fatal};
 
 use crate::harness::Fixture;
 
@@ -105,6 +105,9 @@ impl Fixture {
         let mut completed = 0;
         while let Ok(FinishedGet { key, expected, result }) = finished.recv_timeout(QUIET_TIME) {
             if result != Ok(expected) {
+                if is_answer(&result) {
+                    Findings::of_run().breaks_safety();
+                }
                 fatal!("Get({key}) gave {result:?} while group {gid} was down");
             }
             completed += 1;

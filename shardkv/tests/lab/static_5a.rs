@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use shardkv::{ConfigNum, Gid, ShardId};
-use tester::{assert_eq, lab_test};
+use shardkv::Gid;
+use tester::{assert_eq, lab_test, violation};
 
 use crate::harness::{Fixture, Setup, first_config};
 
@@ -30,9 +30,9 @@ fn init_query_5a() {
         assert_eq!(stored, Ok(()));
 
         let config = fixture.controller.query().unwrap();
-        assert_eq!(config.num(), ConfigNum::new(1));
-        assert_eq!(config.gid_of(ShardId::new(0).unwrap()), Gid::FIRST);
-        assert_eq!(config, first_config());
+        if config != first_config() {
+            violation!("query gave {config}, but init_config has stored {}", first_config());
+        }
         fixture.finish();
     });
 }

@@ -7,14 +7,15 @@
 
 use std::time::Duration;
 
-use kvapi::{Clerk as _, Version};
+use kvapi::{Clerk as _, Error, Version};
 
 use super::ELECTION_TIMEOUT;
 use super::harness::{KvHarness, TestClerk};
 use super::workload::{ClientResult, make_keys};
+use super::wrong_results::is_answer;
 use crate::cluster::GROUP_0;
 use crate::cluster::group::Group;
-use crate::fatal;
+use crate::{fatal, violation};
 
 /// The number of rounds in the scenario.
 const ROUNDS: usize = 3;
@@ -168,7 +169,9 @@ impl GenericTest {
 
         let start = labrt::now();
         for i in 0..PUTS {
-            if let Err(error) = clerk.put("k", &i.to_string(), Version::new(i)) {
+            let result = clerk.put("k", &i.to_string(), Version::new(i));
+            if let Err(error) = result {
+                runner::current().concerns_safety(is_answer(&result));
                 fatal!("Put(k, version {i}) gave {error}");
             }
             harness.cluster().op();
@@ -180,7 +183,8 @@ impl GenericTest {
 
         match clerk.get("k") {
             Ok((_, version)) if version == Version::new(PUTS) => {}
-            Ok((_, version)) => fatal!("Get(k) gave version {version}, expected {PUTS}"),
+            Ok((_, version)) => violation!("Get(k) gave version {version}, expected {PUTS}"),
+            Err(error @ Error::NoKey) => violation!("Get(k) gave {error}"),
             Err(error) => fatal!("Get(k) gave {error}"),
         }
         harness.cleanup();

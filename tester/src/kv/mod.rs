@@ -30,6 +30,7 @@ mod scenarios;
 mod text;
 mod verdict;
 mod workload;
+mod wrong_results;
 
 #[doc(hidden)]
 pub use any_workload::AnyWorkload;
@@ -46,6 +47,8 @@ pub use scenarios::{Meanwhile, Scenarios};
 pub use text::Text;
 pub use verdict::{Legality, judge_append_history, judge_history};
 pub use workload::{AppendEntry, ClientResult, Entry, make_keys, rand_value};
+#[doc(hidden)]
+pub use wrong_results::{check_result, is_answer};
 
 use std::time::Duration;
 

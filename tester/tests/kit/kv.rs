@@ -5,6 +5,7 @@
 //! tests the check itself.
 
 mod verdicts;
+mod wrong_results;
 
 use std::time::Duration;
 

@@ -72,7 +72,11 @@ pub fn check_calls_time_out(
 ) {
     let timed = |name, call: &dyn Fn(Instant) -> Result<(), Error>| {
         let began = labrt::now();
-        assert_eq!(call(began + limit), Err(Error::TimedOut), "`{name}` while no leader answers");
+        let result = call(began + limit);
+        if result.is_ok() {
+            tester::violation!("`{name}` gave OK while no leader answers");
+        }
+        assert_eq!(result, Err(Error::TimedOut), "`{name}` while no leader answers");
         check(name, began.elapsed());
     };
     timed("get_until", &|deadline| clerk.get_until(deadline, "k").map(drop));

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvapi::Version;
-use tester::kv::{Answer, KvHarness};
+use tester::kv::{Answer, KvHarness, is_answer};
 use tester::{Finding, Findings, lab_test};
 
 use crate::harness::call_record::Penalty;
@@ -218,6 +218,9 @@ impl WrongState<'_> {
         let node = [harness.cluster().group(0).server_name(server)];
         let rule = "a Get sees the latest and whole state, also after a snapshot";
         let mut finding = Finding::new(rule, observed).nodes(node);
+        if !mismatches.iter().any(|mismatch| is_answer(&mismatch.reading.found)) {
+            finding = finding.not_safety();
+        }
         if let Some(acknowledged_at) = last_acknowledgement(harness, first.key) {
             let no_nodes: [&str; 0] = [];
             let text = format!("a Put is acknowledged, and leaves {key} = {expected}");

@@ -10,7 +10,7 @@ use kvapi::{Clerk as _, Error, Version};
 use labrpc::LinkFaults;
 use labrt::{Instant, JoinHandle};
 use tester::kv::{AnyWorkload, KvHarness, TestClerk};
-use tester::{fatal, lab_test};
+use tester::{fatal, lab_test, violation};
 
 use crate::harness::{Network, set_up_strict};
 
@@ -136,6 +136,9 @@ fn check_timed_out(function: &str, call: JoinHandle<TimedResult>, timeout: Durat
     }
 
     let TimedResult { result, elapsed } = KvHarness::join(call);
+    if result.is_ok() {
+        violation!("{situation}, and returned OK");
+    }
     if result != Err(Error::TimedOut) || elapsed + EARLY_MARGIN < timeout {
         fatal!("{situation}, and returned {result:?} after {:.1} s", elapsed.as_secs_f64());
     }

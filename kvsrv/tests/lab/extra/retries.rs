@@ -8,7 +8,8 @@ use std::time::Duration;
 use kvapi::{Clerk as _, Error, Version};
 use labrpc::LinkFaults;
 use labrt::Instant;
-use tester::{Group, TestOptions, assert_eq, fatal, lab_test};
+use tester::kv::check_result;
+use tester::{Group, TestOptions, assert_eq, fatal, lab_test, violation};
 
 use super::any_workload::EARLY_MARGIN;
 use crate::harness::{Network, set_up_strict};
@@ -30,7 +31,7 @@ fn a_missing_key_is_reported_after_a_retry_2() {
         // Keys are never deleted, so no copy of a Put can have changed a key that is still missing.
         for _ in 0..FAILING_PUTS {
             let result = harness.put_json(&clerk, KEY, &0, Version::new(1));
-            assert_eq!(result, Err(Error::NoKey), "a Put at version 1 of a missing key");
+            check_result("a Put at version 1 of a missing key", result, Err(Error::NoKey));
         }
 
         // `ErrMaybe` is right after a lost reply, but not after a lost request. Only the harness
@@ -84,6 +85,9 @@ pub fn check_retries(
     let called_at = labrt::now();
     let result = call(called_at + CALL_TIME);
     let elapsed = called_at.elapsed();
+    if result.is_ok() {
+        violation!("a {method} that gets no reply gave OK, expected ErrTimedOut");
+    }
     assert_eq!(result, Err(Error::TimedOut), "a {method} that gets no reply");
 
     // The last request may still be on its way.

@@ -1,7 +1,7 @@
 //! Notices when the server accepts a Put that it had to reject.
 //!
 //! The tests see only the consequences, such as a history that is not linearizable, or two holders
-//! of a lock. A finding about the Put itself leads their report, and changes no verdict.
+//! of a lock. A finding about the Put itself leads their report.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -52,7 +52,14 @@ impl ServerWitness {
         let mut accepted = self.accepted.lock();
         let mut same_key = accepted.iter().rev().filter(|old| old.args.key == put.args.key);
         if let Some(finding) = same_key.find_map(|earlier| find_conflict(earlier, &put)) {
-            self.findings.record(finding);
+            // A second OK for one Put claims nothing false, if that was a retry.
+            let may_be_retry =
+                accepted.iter().any(|old| old.node == put.node && old.args == put.args);
+            if may_be_retry {
+                self.findings.record(finding);
+            } else {
+                self.findings.record_violation(finding);
+            }
         }
 
         if accepted.len() == MAX_ACCEPTED_PUTS {

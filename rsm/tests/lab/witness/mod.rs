@@ -144,6 +144,11 @@ impl Witness {
         self.table.lock().has_violation
     }
 
+    /// Marks the coming failure of the run as a violation of safety.
+    pub fn breaks_safety(&self) {
+        self.findings.breaks_safety();
+    }
+
     /// Fails the run, or records the finding if it is the first.
     fn report(&self, finding: Finding) {
         if self.ends_run {

@@ -115,6 +115,7 @@ fn explain_missed_deadline(
     returned: Option<ReturnedRequest>,
 ) -> Finding {
     let timeout = downtime();
+    let has_succeeded = returned.as_ref().is_some_and(|returned| returned.result.is_ok());
     let (outcome, time) = match returned {
         Some(Returned { result, time }) => (format!("returns {result:?}"), time),
         None => ("still waits".to_owned(), run_time()),
@@ -126,11 +127,13 @@ fn explain_missed_deadline(
         (time - down_at).as_millis()
     );
     let group = [ServerName::new(FIRST_GID, 0)];
-    Finding::new("a request times out at its deadline", observed)
-        .not_safety()
+    let finding = Finding::new("a request times out at its deadline", observed)
         .step(down_at, group, "G1, which owns all shards, is shut down")
         .step(down_at, group, format!("a {method} begins, with a deadline in {timeout:?}"))
-        .step(time, group, format!("the {method} {outcome}"))
+        .step(time, group, format!("the {method} {outcome}"));
+
+    // No server was up, so a success is a wrong result.
+    if has_succeeded { finding } else { finding.not_safety() }
 }
 
 // ---- controllers ----

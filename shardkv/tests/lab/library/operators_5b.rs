@@ -147,7 +147,9 @@ fn start_blocked_get(
 ) -> oneshot::Receiver<Result<(String, Version), Error>> {
     let reader = fixture.make_clerk();
     let get = in_background(move || reader.get(&key));
-    assert!(get.recv_timeout(CALL_LIMIT).is_err(), "not linearizable: a frozen shard is served");
+    if get.recv_timeout(CALL_LIMIT).is_ok() {
+        tester::violation!("not linearizable: a frozen shard is served");
+    }
     get
 }
 
@@ -370,10 +372,11 @@ fn a_large_shard_moves_once_5b() {
 
         // `assert_eq!` would print megabytes.
         for key in &keys {
-            assert!(
-                clerk.get(key) == Ok((value.clone(), Version::new(1))),
-                "after its shard has moved, Get({key}) does not return what was put"
-            );
+            if clerk.get(key) != Ok((value.clone(), Version::new(1))) {
+                tester::violation!(
+                    "after its shard has moved, Get({key}) does not return what was put"
+                );
+            }
         }
         fixture.finish();
     });

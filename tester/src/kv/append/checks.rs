@@ -3,7 +3,7 @@
 //! Each client numbers its [elements](element) from 0, so the final value shows whether an Append
 //! was lost, executed twice, or executed out of order.
 
-use crate::{fatal, violation};
+use crate::violation;
 
 /// The text that client `client` appends as element `number`: `x 3 17 y`.
 pub fn element(client: usize, number: usize) -> String {
@@ -56,13 +56,9 @@ pub(super) fn check_emptied(client: usize, before: &str, value: &str, count: usi
     let Some(rest) = value.strip_prefix(before) else { return };
 
     if rest == (0..count).map(|number| element(client, number)).collect::<String>() {
-        // The grader treats a violation of safety more severely than other failures. Without this
-        // check, `check_appends` would report one only if there are elements, so do the same here.
-        runner::current().concerns_safety(count > 0);
-        let kind = if count > 0 { "not linearizable: " } else { "" };
-        fatal!(
-            "{kind}Put({client}, \"\") has returned, but its write is lost: a later Get still \
-             begins with the {} bytes of the old value\n\
+        violation!(
+            "not linearizable: Put({client}, \"\") has returned, but its write is lost: a later \
+             Get still begins with the {} bytes of the old value\n\
              hint: the value was empty, and it was the first write of a new clerk",
             before.len()
         );

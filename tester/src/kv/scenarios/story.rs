@@ -14,6 +14,7 @@ use super::Scenarios;
 use super::calls::{Clerk, Write};
 use crate::findings::Findings;
 use crate::kv::harness::KvHarness;
+use crate::kv::wrong_results::is_answer;
 
 /// The rule for a wrong value that does not show which write is at fault.
 pub(super) const RIGHT_VALUE: &str = "a Get returns what the writes before it have left";
@@ -101,11 +102,16 @@ impl Scenarios {
     /// Checks a write that has no competitor, after which its key must hold `expected`.
     pub(super) fn check_write(&mut self, write: Write, expected: &str, hint: Hint) {
         let letter = write.letter;
-        let is_versioned = matches!(self.clerks[0], Clerk::Versioned(_));
+        let is_versioned = self.is_versioned();
         let outcome = self.finish(write);
         let Some(rule) = outcome.broken_rule(letter, expected, is_versioned) else { return };
 
-        let finding = Finding::new(rule, outcome.observed);
+        // After an error that claims nothing, the write may or may not have taken effect.
+        let is_value_possible = outcome.found == expected || !outcome.found.contains(letter);
+        let mut finding = Finding::new(rule, outcome.observed);
+        if !self.is_answer(outcome.result) && is_value_possible {
+            finding = finding.not_safety();
+        }
         self.fail(match hint {
             Hint::Clerk(_) if is_versioned && outcome.result != Err(Error::Version) => finding,
             Hint::Clerk(text) | Hint::Server(text) => finding.hint(text),
@@ -121,12 +127,23 @@ impl Scenarios {
                 Err(_) => "a rejected Put returns the reason",
             };
             let observed = format!("{observed}; the Put had to return {error} or ErrMaybe");
-            self.fail(Finding::new(rule, observed));
+            let finding = Finding::new(rule, observed);
+            let is_wrong = self.is_answer(result) || found != expected;
+            self.fail(if is_wrong { finding } else { finding.not_safety() });
         }
         if found != expected {
             self.fail(Finding::new(RIGHT_VALUE, format!("{observed}; expected {expected:?}")));
         }
         self.story.clear();
+    }
+
+    fn is_versioned(&self) -> bool {
+        matches!(self.clerks[0], Clerk::Versioned(_))
+    }
+
+    /// Whether a result claims something about the data. Without versions, no error does.
+    fn is_answer(&self, result: Result<(), Error>) -> bool {
+        result.is_ok() || (self.is_versioned() && is_answer(&result))
     }
 
     /// Waits for a write, reads its key, and adds both to the story.
@@ -157,7 +174,7 @@ impl Scenarios {
         let observed =
             format!("S{leader}'s side has no majority, but Get({key}) returned {result:?}");
         if result.is_err() {
-            self.fail(Finding::new("a clerk retries until its deadline", observed));
+            self.fail(Finding::new("a clerk retries until its deadline", observed).not_safety());
         }
         let finding = Finding::new("a server without a majority answers no Get", observed);
         self.fail(finding.hint("does each Get go through the log?"))
@@ -182,7 +199,8 @@ impl Scenarios {
             _ => "a call returns the answer of the state machine",
         };
         let observed = format!("{call} returned {error}, although nothing competes with it");
-        self.fail(Finding::new(rule, observed))
+        let finding = Finding::new(rule, observed);
+        self.fail(if self.is_answer(Err(error)) { finding } else { finding.not_safety() })
     }
 
     /// Fails the test because a call has had no answer during `time`.
@@ -202,6 +220,9 @@ impl Scenarios {
 
     /// Fails the test with this finding, and the story as its steps.
     pub(super) fn fail(&self, mut finding: Finding) -> ! {
+        if self.has_uncertain_write {
+            finding = finding.not_safety();
+        }
         for Step { at, node, text } in &self.story {
             finding = finding.step(*at, [node], text);
         }

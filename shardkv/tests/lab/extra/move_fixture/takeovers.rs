@@ -77,10 +77,10 @@ impl MoveFixture {
                  after init_controller, query does not return its configuration {}",
                 config.num()
             );
-            self.witness.fail("a change is recorded before it begins", observed);
+            self.witness.fail_not_safety("a change is recorded before it begins", observed);
         }
 
-        // The successor could have finished the change. No data is lost, so this is no safety rule.
+        // The successor could have finished the change, but nobody was told that it is done.
         let observed = format!(
             "init_controller has returned, and query returns {} {}, not the requested \
              configuration {}",
