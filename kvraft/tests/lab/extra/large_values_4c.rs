@@ -1,4 +1,5 @@
-//! Part 4C: the limit for the saved Raft state is in bytes, however few entries they make up.
+//! Part 4C: the limit for the saved Raft state is in bytes, however few entries they make up, and
+//! whatever requests they hold.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -15,11 +16,17 @@ const ROUNDS: usize = 2;
 const PUTS: usize = 5;
 const VALUE_BYTES: usize = MAX_RAFT_STATE / 2;
 
+/// Gets of a key with this length, which add more than four times the limit to the log. So it fills
+/// again even if the first snapshot after the Puts comes late.
+const GETS: usize = 40;
+const KEY_BYTES: usize = MAX_RAFT_STATE / 10;
+
 /// The last Put exceeds twice the limit by itself.
 const LAST_VALUE_BYTES: usize = 5 * MAX_RAFT_STATE / 2;
 
 /// Catches: a snapshot after a fixed number of commands, a size that is checked only that often,
-/// and one that is checked before each command instead of after it.
+/// one that is checked before each command instead of after it, and a snapshot that is skipped
+/// because the state has not changed.
 #[test]
 fn a_few_large_puts_cause_a_snapshot_4c() {
     lab_test!(|| {
@@ -38,6 +45,14 @@ fn a_few_large_puts_cause_a_snapshot_4c() {
             let requests = format!("{PUTS} Puts of {VALUE_BYTES} bytes each");
             check_logs_are_trimmed(&group, &requests, began_at);
         }
+
+        // Gets fill the log too, although they leave the state as it is.
+        let began_at = run_time();
+        let absent_key = tester::randstring(KEY_BYTES);
+        for _ in 0..GETS {
+            let _ = harness.get(&clerk, &absent_key); // checked as part of the history
+        }
+        check_gets_are_trimmed(&group, began_at);
 
         let began_at = run_time();
         harness.put_at_least_once(&clerk, "k", &tester::randstring(LAST_VALUE_BYTES), version);
@@ -64,13 +79,28 @@ fn check_last_put_is_in_snapshots(group: &Group, began_at: Duration) {
 /// Fails the test if a server still has more than twice the limit one second from now. `requests`
 /// describes the calls that began at `began_at`, and of which the last has just returned.
 pub fn check_logs_are_trimmed(group: &Group, requests: &str, began_at: Duration) {
+    if let Some(finding) = find_long_log(group, requests, began_at) {
+        Findings::of_run().fail(finding);
+    }
+}
+
+/// The same after Gets alone, on servers that have trimmed their logs after Puts.
+fn check_gets_are_trimmed(group: &Group, began_at: Duration) {
+    let requests = format!("{GETS} Gets of a key of {KEY_BYTES} bytes");
+    if let Some(finding) = find_long_log(group, &requests, began_at) {
+        let hint = "is a snapshot taken even if the state has not changed? Gets fill the log too";
+        Findings::of_run().fail(finding.hint(hint));
+    }
+}
+
+/// Waits for a second, and then describes a server that has more than twice the limit, if any.
+fn find_long_log(group: &Group, requests: &str, began_at: Duration) -> Option<Finding> {
     let time = began_at..run_time();
     labrt::sleep(Duration::from_secs(1)); // snapshots may have a task of their own
-    for server in 0..group.n() {
-        if group.persister(server).raft_state_size() > 2 * MAX_RAFT_STATE {
-            Findings::of_run().fail(long_log_finding(group, server, requests, time));
-        }
-    }
+    let is_too_long =
+        |&server: &usize| group.persister(server).raft_state_size() > 2 * MAX_RAFT_STATE;
+    let server = (0..group.n()).find(is_too_long)?;
+    Some(long_log_finding(group, server, requests, time))
 }
 
 /// The finding for a server that has not trimmed its log after the `requests` of this `time`.
