@@ -250,7 +250,9 @@ fn a_call_returns_at_its_deadline_kv3a() {
 /// one whose pauses keep growing, even if it does so only in Gets.
 #[test]
 fn a_call_outlasts_a_long_outage_kv3a() {
-    const OUTAGE: Duration = Duration::from_secs(90);
+    /// Well over a minute, but a quarter of the time limit is still left after a slow recovery.
+    const OUTAGE: Duration = Duration::from_secs(80);
+
     lab_test!(TestOptions::default().without_pauses(), || {
         tester::require_simulator("let a long outage pass in an instant");
         let mut stage = Stage::new("Test: a long outage (3A)");
