@@ -26,8 +26,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Whether a value is in the state of a group, given a snapshot from each server. A single server
 /// may lag behind, so the value counts only if all servers have it.
 pub fn all_contain(snapshots: &[Vec<u8>], value: &str) -> bool {
-    let value = value.as_bytes();
-    snapshots.iter().all(|snapshot| snapshot.windows(value.len()).any(|bytes| bytes == value))
+    snapshots.iter().all(|snapshot| contains(snapshot, value))
+}
+
+/// Whether a text is in at least one of the snapshots.
+pub fn any_contains(snapshots: &[Vec<u8>], text: &str) -> bool {
+    snapshots.iter().any(|snapshot| contains(snapshot, text))
+}
+
+fn contains(snapshot: &[u8], text: &str) -> bool {
+    snapshot.windows(text.len()).any(|bytes| bytes == text.as_bytes())
 }
 
 /// What the test has done to a move, for the report of a failure.

@@ -109,6 +109,8 @@ pub struct Facts {
     /// What the test is doing. Reports do not present this as the cause, because most bugs show up
     /// in several situations.
     pub situation: Option<String>,
+    /// A shard whose keys the test has searched for in the states of all servers, in vain.
+    pub lost_shard: Option<ShardId>,
 }
 
 impl Facts {

@@ -71,15 +71,23 @@ impl StuckCall<'_> {
         let seconds = waited.as_secs();
         let observed =
             format!("{function} has not returned for {seconds} s; {last_rpc}; {evidence}");
-        let finding = facts
-            .finding(rule, observed, hint)
-            .not_safety()
-            .nodes(last_server)
-            .caused_at(called_at)
-            .stuck_since(self.stuck_since(waited));
+        let finding = if self.waits_for_lost_shard() {
+            let observed = format!("{observed}; no server has the shard's data any more");
+            facts.finding(rule, observed, hint)
+        } else {
+            facts.finding(rule, observed, hint).not_safety()
+        };
+        let finding =
+            finding.nodes(last_server).caused_at(called_at).stuck_since(self.stuck_since(waited));
 
         let finding = self.with_background(finding);
         self.with_call(finding, &last_rpc)
+    }
+
+    /// Whether this is the call of a clerk whose key is gone, together with its whole shard.
+    fn waits_for_lost_shard(&self) -> bool {
+        let Function::Clerk { key, .. } = self.function else { return false };
+        self.facts.lost_shard == Some(ShardId::of_key(key))
     }
 
     /// The time after which nothing has happened that could explain why the call hangs.

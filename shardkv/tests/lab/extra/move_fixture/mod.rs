@@ -30,6 +30,7 @@
 mod clerks;
 mod configs;
 mod controllers;
+mod lost_shard;
 mod running;
 mod servers;
 mod stops;

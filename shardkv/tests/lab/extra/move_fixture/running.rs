@@ -117,6 +117,9 @@ impl MoveFixture {
         while !running.has_returned() {
             labrt::sleep(pause);
             pause = (2 * pause).min(MAX_PAUSE);
+            if run_time() >= start + CALL_LIMIT {
+                self.note_if_shard_is_lost(&running.proxy);
+            }
             self.witness.report_stuck_call(CALL_LIMIT, start, is_caller);
         }
     }
