@@ -23,7 +23,7 @@ use tester::{Finding, Findings, lab_test, run_time, stall_tasks};
 
 use super::STALL;
 use super::evidence::{ServerEvidence, server_name, took_role_at};
-use crate::harness::{Fixture, NORMAL_CLOCK, ms, slow_link};
+use crate::harness::{ELECTION_TIMEOUT, Fixture, NORMAL_CLOCK, ms, secs, slow_link, wait_up_to};
 
 /// For how long a test watches the elections.
 const WATCH_TIME: Duration = Duration::from_secs(10);
@@ -115,7 +115,35 @@ impl Scenario {
                 "are the arguments of a request built under the same lock as the role is checked? \
                  Does a candidate check its term when it becomes leader?",
             );
-        Findings::of_run().fail(finding);
+        self.fixture.fail_after_playing_on(finding, |_| self.run_with_one_voter(voter));
+    }
+
+    /// Stalls the candidate's tasks for longer than an election lasts. If a stalled request then
+    /// goes out with the term of the next election, `voter` is asked twice there, and may be
+    /// counted twice. Returns `None` if the candidate does not win.
+    fn run_with_one_voter(&self, voter: usize) -> Option<()> {
+        let Scenario { ref fixture, candidate, .. } = *self;
+        fixture.isolate_all();
+        // The election for the next term may have begun already, without `state` showing it.
+        let last_open_term = fixture.term_of(candidate) + 1;
+
+        // One request has to stall once, and the next one not at all, so stalls are rarer now.
+        let _stalling = stall_tasks("raft/src", 6, ELECTION_TIMEOUT);
+        fixture.allow_requests(candidate, voter);
+        fixture.set_clock_rate(candidate, 10 * NORMAL_CLOCK);
+        wait_up_to(secs(10), || fixture.leads_after(candidate, last_open_term))?;
+
+        let term = fixture.led_term(candidate)?;
+        let observed = format!(
+            "S{candidate} leads T{term} without the votes of a majority: it can reach only \
+             S{voter}, and the group has four servers"
+        );
+        let finding =
+            Finding::new("a leader needs a majority", observed).servers([candidate, voter]).hint(
+                "are the arguments of a request built under the same lock as the election is \
+                 started? Otherwise a voter can be asked twice in one term, and counted twice",
+            );
+        Findings::of_run().fail(finding)
     }
 
     /// Ends all faults, and checks that the servers can still elect a leader.
