@@ -6,6 +6,7 @@ use raft::Role;
 use tester::{Finding, Findings, TestOptions, lab_test, run_time, stall_tasks};
 
 use super::evidence::{ServerEvidence, server_name};
+use super::late_rivals::ask_after_a_refused_snapshot;
 use super::{
     BACKGROUND_SAVE, commit_up_to_a_snapshot, play_scenario, replace_leader,
     three_servers_with_snapshots,
@@ -113,7 +114,7 @@ fn send_snapshot_into_a_later_term(fixture: &Fixture) -> Option<()> {
         .event(connected_at, leader, format!("the requests of S{leader} reach S{ahead} again"))
         .last_call(server_name(leader), server_name(ahead))
         .hint("does the reply to InstallSnapshot carry the term, and does the leader adopt it?");
-    Findings::of_run().fail(finding)
+    fixture.fail_after_playing_on(finding, ask_after_a_refused_snapshot)
 }
 
 /// A leader is deposed while its tasks are stalled, and one of them is about to send a snapshot.

@@ -10,7 +10,8 @@
 use labrt::sim::{self, Pauses};
 use tester::{Finding, Findings};
 
-use super::Fixture;
+use super::{ELECTION_TIMEOUT, Fixture, ms, secs, slow_link, wait_up_to};
+use crate::servers::SNAPSHOT_INTERVAL;
 
 impl Fixture {
     /// Fails the test because of `mistake`, which is no violation of safety in itself. In the
@@ -28,5 +29,36 @@ impl Fixture {
             let _ = provoke_harm(self);
         }
         findings.fail(mistake)
+    }
+
+    /// Ends all faults, brings all servers up to date, and returns their leader.
+    pub fn try_recover(&self) -> Option<usize> {
+        self.reset_clocks();
+        self.group().connect_all();
+        self.heal();
+        labrt::sleep(2 * ELECTION_TIMEOUT);
+
+        // These are enough for a new snapshot, even a late one, which repairs a stuck follower.
+        let leader = self.leader_now()?;
+        let index = self.propose_many(leader, 3 * SNAPSHOT_INTERVAL)?;
+        wait_up_to(secs(2), || self.count_applied(index) == self.n)?;
+        Some(leader)
+    }
+
+    /// Lets `voter`, whose log is shorter, elect `winner` and reject its first heartbeat. All links
+    /// are then cut, so the winner knows what the voter lacks, but has not sent it yet. Returns the
+    /// winner's term.
+    pub fn elect_until_rejection(&self, winner: usize, voter: usize) -> Option<u64> {
+        let latency = ms(40);
+        let term_before = self.term_of(winner);
+        self.isolate_all();
+        self.set_link(winner, voter, slow_link(latency));
+        wait_up_to(secs(5), || self.leads_after(winner, term_before))?;
+
+        // The link is cut while the rejection is on its way back, which lets that one pass.
+        labrt::sleep(latency * 3 / 2);
+        self.block_requests(winner, voter);
+        labrt::sleep(latency);
+        self.led_term(winner)
     }
 }
