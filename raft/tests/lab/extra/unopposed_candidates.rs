@@ -12,40 +12,82 @@ use super::evidence::{ServerEvidence, server_name};
 use super::{play_scenario, replace_leader, three_servers};
 use crate::harness::{
     FAST_CLOCK, Fixture, NORMAL_CLOCK, SLOW_CLOCK, holds_within, ms, poll, random_command, secs,
-    third_server, wait_up_to,
+    slow_link, third_server, wait_up_to,
 };
 
 /// Lets `candidate` run in several elections, in which it can ask only `voter`. Returns the term
 /// that it wins, if any.
 pub fn run_unopposed(fixture: &Fixture, candidate: usize, voter: usize) -> Option<u64> {
+    match run_with_one_voter(fixture, candidate, voter) {
+        Candidacy::Won { term } => Some(term),
+        Candidacy::Lost | Candidacy::StuckInOneTerm => None,
+    }
+}
+
+/// What has come of the time in which a candidate could run for several terms.
+enum Candidacy {
+    Won {
+        term: u64,
+    },
+    Lost,
+    /// It has entered one new term, and has not moved on although it has not won.
+    StuckInOneTerm,
+}
+
+fn run_with_one_voter(fixture: &Fixture, candidate: usize, voter: usize) -> Candidacy {
     fixture.isolate_all();
     let term_before = fixture.term_of(candidate);
     fixture.allow_requests(candidate, voter);
     fixture.set_clock_rate(candidate, FAST_CLOCK);
     holds_within(secs(2), || fixture.leads_after(candidate, term_before));
     fixture.set_clock_rate(candidate, NORMAL_CLOCK);
-    fixture.led_term(candidate).filter(|&term| term > term_before)
+
+    match fixture.peers.state(candidate % fixture.n) {
+        Some((term, true)) if term > term_before => Candidacy::Won { term },
+        Some((term, false)) if term == term_before + 1 => Candidacy::StuckInOneTerm,
+        _ => Candidacy::Lost,
+    }
 }
 
 /// One of four servers gets the vote of a second one in each election (§5.2).
 ///
-/// Catches: a majority of `(n + 1) / 2`, and votes that add up over several elections.
+/// Catches: a majority of `(n + 1) / 2`, votes that add up over several elections, and an election
+/// that is repeated in its term.
 #[test]
 fn one_voter_elects_nobody_of_four_3a() {
     lab_test!(|| {
         let fixture = Fixture::with_paper_rules("Test (3A): the same voter in each election", 4);
         let [candidate, voter] = fixture.others(fixture.leader());
         fixture.set_clock_rate(voter, SLOW_CLOCK); // so that it does not vote for itself
-        if let Some(term) = run_unopposed(&fixture, candidate, voter) {
-            tester::violation!(
+        match run_with_one_voter(&fixture, candidate, voter) {
+            Candidacy::Won { term } => tester::violation!(
                 "S{candidate} leads T{term} without a majority: it can reach only S{voter}, and \
                  the group has four servers\n\
                  hint: is half of the group taken for a majority? Does each election count its \
                  votes from the start?"
-            );
+            ),
+            Candidacy::StuckInOneTerm => check_late_votes_elect_nobody(&fixture, candidate, voter),
+            Candidacy::Lost => {}
         }
         fixture.finish();
     });
+}
+
+/// Makes the replies of the only voter take longer than an election. If the candidate repeats its
+/// election in the same term, it cannot tell two of them from the votes of two servers.
+fn check_late_votes_elect_nobody(fixture: &Fixture, candidate: usize, voter: usize) {
+    fixture.set_link(candidate, voter, slow_link(ms(100)));
+    fixture.set_clock_rate(candidate, 10 * NORMAL_CLOCK);
+    holds_within(secs(3), || fixture.is_leader(candidate));
+    fixture.set_clock_rate(candidate, NORMAL_CLOCK);
+
+    if let Some(term) = fixture.led_term(candidate) {
+        tester::violation!(
+            "S{candidate} leads T{term} without a majority: it can reach only S{voter}, whose \
+             replies are late, and the group has four servers\n\
+             hint: does each election begin a new term (§5.2)?"
+        );
+    }
 }
 
 /// Both other servers vote for a candidate, which gets no reply and then disappears. They must
