@@ -10,7 +10,10 @@ use tester::{lab_test, run_time};
 
 use self::failures::{ProposalAfterKill, WrongTerm, report_wrong_rejection};
 use super::three_servers;
-use crate::harness::{FIRST_INDEX, Fixture, Proposal, random_command, secs, wait_up_to};
+use crate::harness::{
+    FIRST_INDEX, Fixture, Proposal, delayed_requests, heartbeats, random_command, secs,
+    third_server, wait_up_to,
+};
 
 /// A follower misses the first entry, and gets it from the next leader.
 ///
@@ -42,11 +45,14 @@ fn deliver_late(fixture: &Fixture) -> Option<()> {
     fixture.disconnect(leader);
     fixture.reconnect(follower);
     let joined_at = run_time();
-    fixture.commit_on_majority();
+    let next_command = random_command();
+    let agreement = fixture.try_commit(&next_command, 2, true);
 
+    // A wrong term in the follower's log can be the reason why there is no agreement.
+    let has_delivered = fixture.peers.last_applied(follower) >= FIRST_INDEX;
     let delivered_term = fixture.peers.first_term(follower);
     let current_term = fixture.status(follower).term.get();
-    if delivered_term != proposed_term {
+    if has_delivered && delivered_term != proposed_term {
         let failure = WrongTerm {
             leader,
             follower,
@@ -56,8 +62,43 @@ fn deliver_late(fixture: &Fixture) -> Option<()> {
             proposed_at,
             joined_at,
         };
-        failure.report(fixture);
+        fixture.fail_after_playing_on(failure.finding(fixture), |fixture| {
+            repeat_an_entry_of_an_earlier_term(fixture, leader)
+        });
     }
+
+    if let Err(proposals) = agreement {
+        fixture.fail_without_agreement(&next_command, 2, &proposals);
+    }
+    Some(())
+}
+
+/// A delayed request repeats an entry of an earlier term. A follower that has stored that entry
+/// with a wrong term takes this for a conflict, and removes the committed entry after it.
+/// `follower` is the server that is cut off, and so lacks the leader's last entry.
+fn repeat_an_entry_of_an_earlier_term(fixture: &Fixture, follower: usize) -> Option<()> {
+    fixture.delay_elections(follower);
+    let leader = fixture.leader_now()?;
+    let rival = third_server(leader, follower);
+
+    // The leader steps down because the third server times out, and then wins a later term.
+    fixture.isolate_all();
+    fixture.reconnect(follower);
+    wait_up_to(secs(2), || fixture.term_of(rival) > fixture.term_of(leader))?;
+    fixture.allow_requests(leader, rival);
+    wait_up_to(secs(1), || !fixture.is_leader(leader))?;
+    fixture.elect_until_rejection(leader, follower)?;
+
+    // The network holds back the heartbeats with that entry, and a new entry overtakes them.
+    fixture.set_link(leader, follower, delayed_requests(heartbeats(7)));
+    labrt::sleep(heartbeats(2));
+    fixture.allow_requests(leader, follower);
+    let command = random_command();
+    let index = fixture.propose(leader, &command)?.index;
+    fixture.wait_until_saved(follower, &command)?;
+
+    let hint = "does a follower store each entry with the term that it has in the request (§5.3)?";
+    fixture.check_keeps_committed(follower, index, &command, hint);
     Some(())
 }
 

@@ -116,6 +116,20 @@ impl Fixture {
     /// The course's `one`: [`Fixture::commit`] with `retry`, and otherwise
     /// [`Fixture::commit_without_retry`].
     pub fn one(&self, command: &Cmd, expected: usize, retry: bool) -> u64 {
+        match self.try_commit(command, expected, retry) {
+            Ok(index) => index,
+            Err(proposals) => self.fail_without_agreement(command, expected, &proposals),
+        }
+    }
+
+    /// Like [`Fixture::one`], but returns the proposals of `command` when the time for retries has
+    /// run out. The caller must then fail the test.
+    pub fn try_commit(
+        &self,
+        command: &Cmd,
+        expected: usize,
+        retry: bool,
+    ) -> Result<u64, Vec<Proposal>> {
         let started_at = labrt::now();
         let mut last_asked = 0;
         let mut proposals = Vec::new();
@@ -129,7 +143,7 @@ impl Fixture {
 
             let index = proposal.index;
             if self.is_applied_in_time(index, command, expected) {
-                return index;
+                return Ok(index);
             }
             LateDeliveries::count();
             assert!(
@@ -138,8 +152,17 @@ impl Fixture {
                 self.why_not_applied(command, &proposals)
             );
         }
+        Err(proposals)
+    }
 
-        let cause = self.why_not_applied(command, &proposals);
+    /// Fails the test because none of these proposals was applied by `expected` servers.
+    pub fn fail_without_agreement(
+        &self,
+        command: &Cmd,
+        expected: usize,
+        proposals: &[Proposal],
+    ) -> ! {
+        let cause = self.why_not_applied(command, proposals);
         panic!("no agreement of {expected} servers within 10 s: {cause}");
     }
 

@@ -8,10 +8,11 @@
 //! A step returns `None` if the servers take another course than planned.
 
 use labrt::sim::{self, Pauses};
-use tester::{Finding, Findings};
+use tester::{Finding, Findings, ServerName};
 
-use super::{ELECTION_TIMEOUT, Fixture, ms, secs, slow_link, wait_up_to};
-use crate::servers::SNAPSHOT_INTERVAL;
+use super::{ELECTION_TIMEOUT, Fixture, holds_within, ms, secs, slow_link, wait_up_to};
+use crate::causes::has_saved;
+use crate::servers::{Cmd, SNAPSHOT_INTERVAL};
 
 impl Fixture {
     /// Fails the test because of `mistake`, which is no violation of safety in itself. In the
@@ -60,5 +61,28 @@ impl Fixture {
         self.block_requests(winner, voter);
         labrt::sleep(latency);
         self.led_term(winner)
+    }
+
+    /// Waits until the log on the disk of `server` contains `command`.
+    pub fn wait_until_saved(&self, server: usize, command: &Cmd) -> Option<()> {
+        wait_up_to(secs(1), || has_saved(&self.disk(server), &command.encode()))
+    }
+
+    /// Watches the disk of a server that has [saved](Fixture::wait_until_saved) `command` at
+    /// `index`, and fails if it drops that entry although it is committed. No snapshot may cover
+    /// the entry in this time.
+    pub fn check_keeps_committed(&self, server: usize, index: u64, command: &Cmd, hint: &str) {
+        let is_committed = || self.applied_command(index).as_ref() == Some(command);
+        let is_saved = || has_saved(&self.disk(server), &command.encode());
+        if holds_within(secs(1), || is_committed() && !is_saved()) {
+            let observed = format!(
+                "S{server} has accepted entry {index}, which is committed, and has then removed it \
+                 from its disk"
+            );
+            let finding = Finding::new("a server keeps the committed entries in its log", observed)
+                .nodes([ServerName::new(0, server)])
+                .hint(hint);
+            Findings::of_run().fail(finding);
+        }
     }
 }

@@ -28,14 +28,14 @@ pub(super) struct WrongTerm {
 }
 
 impl WrongTerm {
-    pub fn report(self, fixture: &Fixture) {
+    pub fn finding(self, fixture: &Fixture) -> Finding {
         let Self { leader, follower, proposed_term, delivered_term, current_term, .. } = self;
         let observed = format!(
             "S{follower} delivers entry 1 with T{delivered_term}, but `propose` gave \
              T{proposed_term}"
         );
 
-        let finding = Finding::new("an `ApplyMsg` has the term of its entry", observed)
+        Finding::new("an `ApplyMsg` has the term of its entry", observed)
             .not_safety()
             .servers([follower, leader])
             .event(
@@ -53,8 +53,7 @@ impl WrongTerm {
                 follower,
                 format!("S{follower} delivers entry 1"),
             )
-            .event(run_time(), follower, format!("S{follower} is in T{current_term}"));
-        Findings::of_run().fail(finding);
+            .event(run_time(), follower, format!("S{follower} is in T{current_term}"))
     }
 }
 
