@@ -243,6 +243,18 @@ impl Fixture {
         min_servers: usize,
         should_give_up: impl Fn() -> bool,
     ) -> Option<Cmd> {
+        self.poll_until_applied(index, min_servers, should_give_up)?;
+        self.check_applied(index, min_servers)
+    }
+
+    /// Waits as long as [`Fixture::wait_until_applied`] does, but leaves the check to the caller.
+    /// Returns `None` only if `should_give_up` says so.
+    pub fn poll_until_applied(
+        &self,
+        index: u64,
+        min_servers: usize,
+        should_give_up: impl Fn() -> bool,
+    ) -> Option<()> {
         // Poll with exponential backoff, for about half a minute in all.
         let mut pause = ms(10);
         for _ in 0..30 {
@@ -257,7 +269,11 @@ impl Fixture {
                 return None;
             }
         }
+        Some(())
+    }
 
+    /// Checks that `min_servers` have applied `index`, and returns its command.
+    pub fn check_applied(&self, index: u64, min_servers: usize) -> Option<Cmd> {
         let (count, command) = self.peers.committed(index);
         assert!(
             count >= min_servers,
