@@ -3,13 +3,16 @@
 //! Those tests make only one or two attempts, which an unplanned election can spoil. They count
 //! towards every grade, so their runs stay as they are, and the tests here try harder.
 
-use tester::{TestOptions, lab_test};
+use tester::{Finding, Findings, TestOptions, lab_test};
 
+use super::evidence::{ServerEvidence, server_name};
 use super::unopposed_candidates::run_unopposed;
-use super::{commit_up_to_a_snapshot, play_scenario, restart_once};
+use super::{BACKGROUND_SAVE, commit_up_to_a_snapshot, play_scenario, restart_once};
+use crate::causes::has_saved;
 use crate::conflicts_3b::check_stays_a_follower;
-use crate::harness::Fixture;
-use crate::snapshots_late_3d::{send_old_snapshot_after_a_restart, start_with_a_late_leader};
+use crate::harness::{Fixture, Proposal, heartbeats, random_command, secs, wait_up_to};
+use crate::servers::Cmd;
+use crate::snapshots_late_3d::{restart_ahead_of_the_leader, start_with_a_late_leader};
 use crate::votes_3c::restart_after_replacing_an_entry;
 
 /// The scenario of `a_replaced_entry_survives_a_restart_3c`.
@@ -31,10 +34,58 @@ fn an_old_snapshot_is_always_ignored_3d() {
     lab_test!(|| {
         let fixture = start_with_a_late_leader("Test (3D): an old snapshot, once more");
         for _ in 0..2 {
-            play_scenario(&fixture, send_old_snapshot_after_a_restart);
+            play_scenario(&fixture, catch_up_after_an_old_snapshot);
         }
         fixture.finish();
     });
+}
+
+fn catch_up_after_an_old_snapshot(fixture: &Fixture) -> Option<()> {
+    let Proposal { index, term } = restart_ahead_of_the_leader(fixture)?;
+    fixture.poll_until_applied(index, 3, || fixture.any_in_later_term(term))?;
+    let (count, command) = fixture.peers.committed(index);
+    if count == 3 {
+        return Some(());
+    }
+
+    let progress = fixture.describe_progress(index, command.as_ref().map(Cmd::encode).as_deref());
+    let observed = format!("only {count} servers have applied index {index}, not 3: {progress}");
+    let finding = Finding::new("every connected server delivers a command", observed).not_safety();
+    fixture.fail_after_playing_on(finding, commit_with_a_request_inside_a_snapshot)
+}
+
+/// A commit depends on a request that begins inside the follower's snapshot. A follower that stays
+/// behind may be rejecting such requests, which is safe, or confirming them without their entries.
+fn commit_with_a_request_inside_a_snapshot(fixture: &Fixture) -> Option<()> {
+    // The follower takes a snapshot, of entries that the leader keeps sending.
+    let leader = fixture.try_recover()?;
+    let [follower, absent] = fixture.others(leader);
+    fixture.drop_replies(leader, follower);
+    fixture.propose_past_a_snapshot(leader)?;
+    labrt::sleep(heartbeats(2) + BACKGROUND_SAVE);
+
+    // Only the follower can confirm the next entry, which no snapshot will cover.
+    fixture.partition(&[&[absent]]);
+    let command = random_command();
+    let index = fixture.propose(leader, &command)?.index;
+    fixture.wait_until_saved(leader, &command)?;
+    wait_up_to(secs(1), || fixture.applied_command(index).as_ref() == Some(&command))?;
+
+    let is_saved = |server| has_saved(&fixture.disk(server), &command.encode());
+    if is_saved(leader) && !is_saved(follower) && !is_saved(absent) {
+        let observed = format!(
+            "entry {index} is committed without a majority: only the disk of S{leader} has it"
+        );
+        let finding = Finding::new("a commit needs a majority", observed)
+            .servers([leader, follower])
+            .last_call(server_name(leader), server_name(follower))
+            .hint(
+                "if a request begins inside the follower's snapshot, does the follower still \
+                 append the entries after that snapshot before it reports success?",
+            );
+        Findings::of_run().fail(finding);
+    }
+    Some(())
 }
 
 /// Like `rejected_entries_restart_the_timer_3b`. Here the follower is down while it falls behind,

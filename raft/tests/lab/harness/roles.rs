@@ -96,7 +96,7 @@ impl Fixture {
     }
 
     /// Whether any running peer is in a later term than `term`.
-    pub(super) fn any_in_later_term(&self, term: u64) -> bool {
+    pub fn any_in_later_term(&self, term: u64) -> bool {
         (0..self.n).any(|server| self.term_if_up(server).is_some_and(|peer_term| peer_term > term))
     }
 
