@@ -56,7 +56,7 @@ fn restart_between_two_candidates(fixture: &Fixture) -> Option<()> {
 /// gets no entries. Then it restarts, and must be in the same term (Figure 2: currentTerm is
 /// persistent).
 ///
-/// Catches: a term that is saved only together with a vote or an entry.
+/// Catches: a term that is saved only together with a vote or an entry, or is not adopted at all.
 #[test]
 fn a_term_survives_a_restart_3c() {
     lab_test!(|| {
@@ -80,6 +80,12 @@ fn restart_after_adopting_a_term(fixture: &Fixture) -> Option<()> {
     elected?; // give up only now that the clock is back to normal
 
     let before = fixture.term_if_up(latecomer)?;
+    let last_old_index = fixture.peers.last_applied(old);
+    let is_in_old_term = fixture.peers.history.delivered_term(last_old_index) == Some(before);
+    if is_in_old_term {
+        let _ = let_both_leaders_write(fixture, old, new, latecomer);
+    }
+
     fixture.shut_down(latecomer);
     fixture.restart(latecomer);
     let after = fixture.term_if_up(latecomer)?;
@@ -90,6 +96,27 @@ fn restart_after_adopting_a_term(fixture: &Fixture) -> Option<()> {
              (Figure 2, Persistent state)"
         );
     }
+    Some(())
+}
+
+/// Follows up on a latecomer that hears the new leader, but is still in the term of the old one. If
+/// it accepts entries from both, the old leader overwrites one that the new leader has committed.
+fn let_both_leaders_write(
+    fixture: &Fixture,
+    old: usize,
+    new: usize,
+    latecomer: usize,
+) -> Option<()> {
+    let command = random_command();
+    let index = fixture.propose(new, &command)?.index;
+    fixture.wait_until_saved(latecomer, &command)?;
+
+    fixture.propose(old, &random_command())?;
+    fixture.block_requests(new, latecomer);
+    fixture.allow_requests(old, latecomer);
+
+    let hint = "does a server adopt a higher term from AppendEntries (Figure 2, All Servers)?";
+    fixture.check_keeps_committed(latecomer, index, &command, hint);
     Some(())
 }
 
