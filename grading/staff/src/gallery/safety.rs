@@ -1,8 +1,10 @@
 //! `lab gallery --safety yes`: checks that the right planted changes count as safety violations.
 //!
 //! A run is *flagged* if its failure counts as a violation, which [lowers a grade](crate::grade).
-//! Some test must flag each bug with `harm: safety`, and no test may flag a harmless variant. The
-//! tests run as they do for the grader, which is more lenient than `lab test`.
+//! Some test that students get must flag each bug with `harm: safety`. It may be an optional one,
+//! because the graded tests do not check every rule, such as those about failing disks. No graded
+//! test may flag a harmless variant. The tests run as they do for the grader, which is more lenient
+//! than `lab test`.
 //!
 //! The search for a flag goes on after other failures. It begins with the test that has caught the
 //! bug before, so most bugs need a single run.
@@ -54,7 +56,7 @@ pub fn try_bugs(planted: &Planted, scores: &str, jobs: usize) -> Result<Vec<Tria
     for &switch in &planted.chosen {
         let bug = planted.bugs[switch].clone();
         let tests = likely_tests_first(&bug, &planted.tests, scores);
-        ensure!(!tests.is_empty(), "{}: the packages under `tests` have no graded test", bug.id);
+        ensure!(!tests.is_empty(), "{}: the packages under `tests` have no suitable test", bug.id);
         searches.push(Search { bug, switch, tests });
     }
 
@@ -86,14 +88,22 @@ pub fn summarise(trials: &[Trial]) -> Result<bool> {
     Ok(offences.is_empty())
 }
 
-/// The graded tests of a bug's packages: first the one that has caught it, then the rest of that
-/// test's part, and then all others.
+fn is_graded(test: &Test) -> bool {
+    parts::of_test(test.name()).is_some_and(|part| !UNGRADED_PARTS.contains(&part.name))
+}
+
+/// Whether it counts if `test` flags `bug`.
+fn counts_for(bug: &Bug, test: &Test) -> bool {
+    let is_in_handouts = !test.path.starts_with("library::");
+    is_graded(test) || (bug.kind == Kind::Bug && is_in_handouts)
+}
+
+/// The tests that count for a bug: first the one that has caught it, then the rest of that test's
+/// part, then the other graded tests, and last the optional ones.
 fn likely_tests_first(bug: &Bug, all: &[Test], scores: &str) -> Vec<Test> {
-    let is_graded = |test: &Test| {
-        parts::of_test(test.name()).is_some_and(|part| !UNGRADED_PARTS.contains(&part.name))
-    };
     let mut tests = all.to_vec();
-    tests.retain(|test| bug.tests.contains(&test.package) && is_graded(test));
+    tests.retain(|test| bug.tests.contains(&test.package) && counts_for(bug, test));
+    tests.sort_by_key(|test| !is_graded(test));
 
     if let Some((catcher, _seed)) = table::caught_by(scores, &bug.id) {
         let part = parts::of_test(catcher);
@@ -135,15 +145,21 @@ mod tests {
     use super::super::bugs::parse;
     use super::*;
 
-    /// A trial in which every run fails, and only that of `b_3a` under `flagged_seed` is flagged.
-    fn trial(kind: &str, flagged_seed: u64) -> Trial {
+    fn planted(kind: &str) -> Bug {
         let properties = "believed: x\n breaks: y\n caught by: z\n tests: raft";
         let text = format!("{kind} one\n {properties}\n file: f\n - a\n + b\n");
-        let bug = parse(&text).unwrap().remove(0);
-        let tests = ["a_3a", "b_3a"].map(|path| {
-            let (package, part, binary, folder) = Default::default();
-            Test { path: path.to_owned(), package, part, binary, folder }
-        });
+        parse(&text).unwrap().remove(0)
+    }
+
+    fn raft_test(path: &str) -> Test {
+        let (part, binary, folder) = Default::default();
+        Test { path: path.to_owned(), package: "raft".to_owned(), part, binary, folder }
+    }
+
+    /// A trial in which every run fails, and only that of `b_3a` under `flagged_seed` is flagged.
+    fn trial(kind: &str, flagged_seed: u64) -> Trial {
+        let bug = planted(kind);
+        let tests = ["a_3a", "b_3a"].map(raft_test);
 
         let search = Search { bug: bug.clone(), switch: 0, tests: tests.to_vec() };
         let flagged_by = search.find_flag(|test, seed| {
@@ -163,6 +179,17 @@ mod tests {
     fn a_harmless_variant_must_not_be_flagged() {
         assert!(summarise(&[trial("harmless", SAFETY_SEEDS + 1)]).unwrap());
         assert!(!summarise(&[trial("harmless", 1)]).unwrap());
+    }
+
+    #[test]
+    fn optional_tests_count_only_for_bugs_and_come_last() {
+        let all = ["disk::optional", "library::ours", "votes::graded_3a"].map(raft_test);
+        let paths_for = |kind| -> Vec<String> {
+            likely_tests_first(&planted(kind), &all, "").into_iter().map(|test| test.path).collect()
+        };
+
+        assert_eq!(paths_for("bug"), ["votes::graded_3a", "disk::optional"]);
+        assert_eq!(paths_for("harmless"), ["votes::graded_3a"]);
     }
 
     #[test]
