@@ -116,6 +116,20 @@ impl Fixture {
     /// The course's `one`: [`Fixture::commit`] with `retry`, and otherwise
     /// [`Fixture::commit_without_retry`].
     pub fn one(&self, command: &Cmd, expected: usize, retry: bool) -> u64 {
+        match self.try_commit(command, expected, retry) {
+            Ok(index) => index,
+            Err(proposals) => self.fail_without_agreement(command, expected, &proposals),
+        }
+    }
+
+    /// Like [`Fixture::one`], but returns the proposals of `command` when the time for retries has
+    /// run out. The caller must then fail the test.
+    pub fn try_commit(
+        &self,
+        command: &Cmd,
+        expected: usize,
+        retry: bool,
+    ) -> Result<u64, Vec<Proposal>> {
         let started_at = labrt::now();
         let mut last_asked = 0;
         let mut proposals = Vec::new();
@@ -129,7 +143,7 @@ impl Fixture {
 
             let index = proposal.index;
             if self.is_applied_in_time(index, command, expected) {
-                return index;
+                return Ok(index);
             }
             LateDeliveries::count();
             assert!(
@@ -138,8 +152,17 @@ impl Fixture {
                 self.why_not_applied(command, &proposals)
             );
         }
+        Err(proposals)
+    }
 
-        let cause = self.why_not_applied(command, &proposals);
+    /// Fails the test because none of these proposals was applied by `expected` servers.
+    pub fn fail_without_agreement(
+        &self,
+        command: &Cmd,
+        expected: usize,
+        proposals: &[Proposal],
+    ) -> ! {
+        let cause = self.why_not_applied(command, proposals);
         panic!("no agreement of {expected} servers within 10 s: {cause}");
     }
 
@@ -220,6 +243,18 @@ impl Fixture {
         min_servers: usize,
         should_give_up: impl Fn() -> bool,
     ) -> Option<Cmd> {
+        self.poll_until_applied(index, min_servers, should_give_up)?;
+        self.check_applied(index, min_servers)
+    }
+
+    /// Waits as long as [`Fixture::wait_until_applied`] does, but leaves the check to the caller.
+    /// Returns `None` only if `should_give_up` says so.
+    pub fn poll_until_applied(
+        &self,
+        index: u64,
+        min_servers: usize,
+        should_give_up: impl Fn() -> bool,
+    ) -> Option<()> {
         // Poll with exponential backoff, for about half a minute in all.
         let mut pause = ms(10);
         for _ in 0..30 {
@@ -234,7 +269,11 @@ impl Fixture {
                 return None;
             }
         }
+        Some(())
+    }
 
+    /// Checks that `min_servers` have applied `index`, and returns its command.
+    pub fn check_applied(&self, index: u64, min_servers: usize) -> Option<Cmd> {
         let (count, command) = self.peers.committed(index);
         assert!(
             count >= min_servers,
