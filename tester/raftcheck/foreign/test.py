@@ -25,9 +25,6 @@ ROOT = HERE.parents[2]
 
 KINDS = SAFETY, PANIC, FIGURE_2, BUDGET = "safety", "panic", "Figure 2", "budget"
 
-# The service of the tests, which checks the commands and snapshots that Raft delivers.
-SERVICE = ("raft/tests/lab/servers.rs", "raft/tests/lab/servers/")
-
 # Checks of the course's limits for RPCs, bytes and time.
 OVER_BUDGET = re.compile(r"too many|too large|at most \d|are allowed|requests can be answered")
 
@@ -125,7 +122,7 @@ def build(tree: Path, target: Path) -> Path:
 def kind_of(record: Record) -> str:
     """The kind of a failure."""
     what, at = record["what"], record.get("at") or ""
-    if record.get("broke_safety") or at.startswith(SERVICE):
+    if record.get("broke_safety"):
         return SAFETY
     if record["kind"] == "invariant broken":
         return FIGURE_2
