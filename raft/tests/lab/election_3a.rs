@@ -12,6 +12,7 @@ use crate::harness::{ELECTION_TIMEOUT, Fixture, ms};
 #[test]
 fn initial_election_3a() {
     lab_test!(|| {
+        tester::forbid_reelections();
         let fixture = Fixture::reliable("Test (3A): initial election", 3);
         fixture.expect_leader();
 

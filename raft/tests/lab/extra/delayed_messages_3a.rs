@@ -80,6 +80,7 @@ fn a_late_winner_starts_no_election_3a() {
     /// About one attempt in four hits that moment.
     const ATTEMPTS: usize = 14;
     lab_test!(TestOptions::default().without_pauses(), || {
+        tester::forbid_reelections();
         let fixture = three_servers("Test (3A): a vote arrives as the timer expires");
         for _ in 0..ATTEMPTS {
             let _ = win_as_the_timer_expires(&fixture);
