@@ -63,8 +63,8 @@ fn a_clerk_pauses_between_rounds_4b() {
     });
 }
 
-/// Makes a Get and a Put that get no answer, and calls `check` after each with the method's name
-/// and the time that it took.
+/// Makes a Get and a Put that get no answer within `limit`, and calls `check` after each with the
+/// method's name and the time that it took.
 pub fn check_calls_time_out(
     clerk: &impl kvapi::Clerk,
     limit: Duration,
@@ -73,11 +73,16 @@ pub fn check_calls_time_out(
     let timed = |name, call: &dyn Fn(Instant) -> Result<(), Error>| {
         let began = labrt::now();
         let result = call(began + limit);
+        let took = began.elapsed();
+
+        // A call that overruns its deadline may get a true answer, so its time is checked first.
+        if took > limit || result == Err(Error::TimedOut) {
+            check(name, took);
+        }
         if result.is_ok() {
             tester::violation!("`{name}` gave OK while no leader answers");
         }
         assert_eq!(result, Err(Error::TimedOut), "`{name}` while no leader answers");
-        check(name, began.elapsed());
     };
     timed("get_until", &|deadline| clerk.get_until(deadline, "k").map(drop));
     timed("put_until", &|deadline| clerk.put_until(deadline, "k", "v", Version::ZERO));

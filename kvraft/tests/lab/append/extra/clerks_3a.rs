@@ -239,7 +239,7 @@ fn a_call_returns_at_its_deadline_kv3a() {
             let time = began..run_time();
 
             let returned = ReturnedCall { caller: &clerk_a, call, limit: LIMIT, time, result };
-            returned.check_timed_out(&mut stage, slack);
+            returned.check_timed_out(&mut stage, slack, 2 * SILENT_LATENCY);
         }
         stage.finish();
     });
