@@ -9,6 +9,9 @@ use runner::Warning;
 
 use super::failures::Failure;
 
+/// Explains why the same sentence can be both a warning and a failure.
+const ONLY_A_WARNING: &str = "only tests about this rule fail for it";
+
 /// A warning, and the test in which it has occurred.
 pub struct Warned {
     pub test: String,
@@ -36,7 +39,7 @@ pub(super) fn describe(warnings: &[Warned], detailed: Option<&Failure>) -> Strin
             1 => " and 1 more test".to_owned(),
             count => format!(" and {count} more tests"),
         };
-        text += &format!("{}\n  in {test}{others}\n", warning.line);
+        text += &format!("{}\n  in {test}{others}; {ONLY_A_WARNING}\n", warning.line);
     }
     text
 }
@@ -55,8 +58,10 @@ mod tests {
     #[test]
     fn each_kind_is_printed_once() {
         let warnings = [warned("c", "pace"), warned("a", "leak"), warned("b", "pace")];
-        let leak = "warning: seen by a; this breaks the rule \"leak\"\n  in a\n";
-        let pace = "warning: seen by b; this breaks the rule \"pace\"\n  in b and 1 more test\n";
+        let leak = "warning: seen by a; this breaks the rule \"leak\"\n  \
+                    in a; only tests about this rule fail for it\n";
+        let pace = "warning: seen by b; this breaks the rule \"pace\"\n  \
+                    in b and 1 more test; only tests about this rule fail for it\n";
         assert_eq!(describe(&warnings, None), format!("{leak}{pace}"));
 
         let json = serde_json::json!({

@@ -21,7 +21,8 @@ fn reliable_churn_3c() {
     lab_test!(|| run_churn(&Fixture::reliable("Test (3C): churn", 5)));
 }
 
-/// Like `reliable_churn_3c`, while the network also delays and drops messages.
+/// Like `reliable_churn_3c`, while the network also delays and drops messages. For 3C, this
+/// is also the test of leaked tasks, and of the term in an `ApplyMsg`.
 #[test]
 fn unreliable_churn_3c() {
     lab_test!(|| {

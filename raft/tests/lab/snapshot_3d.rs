@@ -116,7 +116,8 @@ fn snapshot_install_crash_3d() {
     });
 }
 
-/// Crashes on an unreliable network. Catches the mistakes of the two tests above.
+/// Crashes on an unreliable network. Catches the mistakes of the two tests above. For 3D, this is
+/// also a test of leaked tasks, and of the term in an `ApplyMsg`.
 #[test]
 fn snapshot_install_un_crash_3d() {
     lab_test!(|| {
