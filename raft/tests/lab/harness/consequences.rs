@@ -8,7 +8,7 @@
 //! A step returns `None` if the servers take another course than planned.
 
 use labrt::sim::{self, Pauses};
-use tester::{Finding, Findings, ServerName};
+use tester::{Finding, Findings, ServerName, run_time};
 
 use super::{ELECTION_TIMEOUT, Fixture, holds_within, ms, secs, slow_link, wait_up_to};
 use crate::causes::has_saved;
@@ -25,7 +25,12 @@ impl Fixture {
     ) -> ! {
         let findings = Findings::of_run();
         if labrt::is_simulated() {
-            findings.record(mistake.clone());
+            // The report has the time at which the run ends, which is later than this.
+            let scenario = format!(
+                "after this mistake at {:.3} s, the test goes on to see whether it violates safety",
+                run_time().as_secs_f64()
+            );
+            findings.record(mistake.clone().scenario(scenario));
             sim::set_pauses(Some(Pauses::NONE)); // so that the steps can be timed exactly
             let _ = provoke_harm(self);
         }
