@@ -10,7 +10,7 @@ use runner::Warning;
 use super::failures::Failure;
 
 /// Explains why the same sentence can be both a warning and a failure.
-const ONLY_A_WARNING: &str = "only tests about this rule fail for it";
+const ONLY_A_WARNING: &str = "only a few tests fail for this rule";
 
 /// A warning, and the test in which it has occurred.
 pub struct Warned {
@@ -59,9 +59,9 @@ mod tests {
     fn each_kind_is_printed_once() {
         let warnings = [warned("c", "pace"), warned("a", "leak"), warned("b", "pace")];
         let leak = "warning: seen by a; this breaks the rule \"leak\"\n  \
-                    in a; only tests about this rule fail for it\n";
+                    in a; only a few tests fail for this rule\n";
         let pace = "warning: seen by b; this breaks the rule \"pace\"\n  \
-                    in b and 1 more test; only tests about this rule fail for it\n";
+                    in b and 1 more test; only a few tests fail for this rule\n";
         assert_eq!(describe(&warnings, None), format!("{leak}{pace}"));
 
         let json = serde_json::json!({

@@ -33,7 +33,7 @@ fn slow_clerk_fails() {
 fn a_warning_is_printed_once_for_all_tests_and_seeds() {
     for options in [&[][..], &["--seeds", "3"]] {
         let output = on_misbehaving("test", "slow_clerk_passes", options);
-        let once = format!("{WARNING}  in slow_clerk_passes_1st and 1 more test; only tests about");
+        let once = format!("{WARNING}  in slow_clerk_passes_1st and 1 more test; only a few tests");
         assert_result(&output, PASS, &once);
         assert_eq!(text(&output).matches(WARNING).count(), 1, "{}", text(&output));
     }
