@@ -112,6 +112,20 @@ fn wait_for_write(client: &mut Client, number: u32) {
     panic!("writes are still rejected after 10 s: {last_error:?}");
 }
 
+/// Makes a write that is safe to repeat, and repeats it if a handover has left its outcome unknown.
+/// A leader whose disk is the first to fill up hands over, and can then give no other answer to a
+/// write that still waits. A rejection is never repeated.
+fn despite_handover(
+    cluster: &Cluster,
+    mut write: impl FnMut() -> Result<Value, Error>,
+) -> Result<Value, Error> {
+    let has_handed_over = |server| cluster.log(server).contains("transferring leadership");
+    match write() {
+        Err(Error::Unknown(_)) if (0..3).any(has_handed_over) => write(),
+        outcome => outcome,
+    }
+}
+
 /// A follower with a full disk waits, also after a restart, while the others continue. Once it has
 /// free space, it catches up.
 #[test]
@@ -227,19 +241,23 @@ fn deletes_free_disk_space(small: &[usize]) {
     let Some(_disks) = give_small_disks(&cluster, small) else { return };
     let mut client = cluster.client();
 
-    let refused = (0..1000).find_map(|number| put(&mut client, number).err());
+    let refused =
+        (0..1000).find_map(|number| despite_handover(&cluster, || put(&mut client, number)).err());
     let refused = refused.expect("the disks must fill up before 100 MB").to_string();
     assert!(refused.contains("delete something first"), "{refused}");
 
     let deleted_range = json!({ "key": number_key(0), "range_end": number_key(DELETED_KEYS) });
-    client.call("/v3/kv/deleterange", &deleted_range).unwrap();
+    let delete = |client: &mut Client| {
+        despite_handover(&cluster, || client.call("/v3/kv/deleterange", &deleted_range)).unwrap();
+    };
+    delete(&mut client);
 
     // The next snapshot frees the space of the deleted keys, so all but one must fit again.
     for round in 0..3 {
         for number in 0..DELETED_KEYS - 1 {
             wait_for_write(&mut client, number);
         }
-        client.call("/v3/kv/deleterange", &deleted_range).unwrap();
+        delete(&mut client);
         assert!((0..3).all(|server| cluster.is_running(server)), "round {round}");
     }
     cluster.kill_all();
