@@ -4,11 +4,14 @@
 //! other is a crossbeam channel, which blocks OS threads (`on_threads.rs`). The types here only
 //! dispatch between the two, and pass on the caller's source line for the report of a stuck run.
 
+mod clearable;
 mod error;
 mod on_threads;
 mod simulated;
 pub(crate) mod watch;
 
+#[doc(hidden)] // for Raft's apply channel
+pub use clearable::{ClearableSender, clearable};
 pub use error::{RecvError, RecvTimeoutError, SendError, TryRecvError, TrySendError};
 
 use std::fmt;
@@ -18,6 +21,7 @@ use std::time::Duration;
 
 use crate::sim::{self, Context};
 use crate::time::now;
+use on_threads::ThreadReceiver;
 use simulated::Channel;
 
 /// A channel that holds at most `capacity` values; with 0, a send waits until its value has been
@@ -48,6 +52,7 @@ pub fn unbounded<T>() -> (Sender<T>, Receiver<T>) {
 fn from_crossbeam<T>(
     (sender, receiver): (crossbeam_channel::Sender<T>, crossbeam_channel::Receiver<T>),
 ) -> (Sender<T>, Receiver<T>) {
+    let receiver = ThreadReceiver { values: receiver, removal_lock: None };
     (Sender(SenderKind::Threads(sender)), Receiver(ReceiverKind::Threads(receiver)))
 }
 
@@ -70,7 +75,7 @@ enum SenderKind<T> {
 pub struct Receiver<T>(ReceiverKind<T>);
 
 enum ReceiverKind<T> {
-    Threads(crossbeam_channel::Receiver<T>),
+    Threads(ThreadReceiver<T>),
     Simulated(Arc<Channel<T>>),
 }
 
@@ -128,10 +133,7 @@ impl<T> Receiver<T> {
     #[track_caller]
     pub fn try_recv(&self) -> Result<T, TryRecvError> {
         match &self.0 {
-            ReceiverKind::Threads(receiver) => receiver.try_recv().map_err(|error| match error {
-                crossbeam_channel::TryRecvError::Empty => TryRecvError::Empty,
-                crossbeam_channel::TryRecvError::Disconnected => TryRecvError::Disconnected,
-            }),
+            ReceiverKind::Threads(receiver) => on_threads::try_recv(receiver),
             ReceiverKind::Simulated(channel) => channel.try_recv(Location::caller()),
         }
     }
@@ -160,7 +162,7 @@ impl<T> Receiver<T> {
     /// How many values are waiting to be received.
     pub fn len(&self) -> usize {
         match &self.0 {
-            ReceiverKind::Threads(receiver) => receiver.len(),
+            ReceiverKind::Threads(receiver) => receiver.values.len(),
             ReceiverKind::Simulated(channel) => channel.len(),
         }
     }

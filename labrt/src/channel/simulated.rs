@@ -285,6 +285,11 @@ impl<T> Channel<T> {
         }
     }
 
+    /// Removes all values, while no other task runs.
+    pub(super) fn take_all(&self, at: Line) -> Vec<T> {
+        std::iter::from_fn(|| self.try_recv(at).ok()).collect()
+    }
+
     /// Waits for a value. A task that is woken tries again, because another may have been faster.
     pub(super) fn recv(&self, deadline: Option<Instant>, at: Line) -> Result<T, RecvTimeoutError> {
         loop {

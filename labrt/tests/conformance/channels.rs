@@ -266,3 +266,53 @@ fn a_receiver_that_times_out_takes_no_value_with_it() {
         }
     });
 }
+
+// ---- clearing ----------------------------------------------------------------------------------
+
+/// The receiver sleeps after each value, so that it interrupts the clearing even on one core.
+#[test]
+fn a_channel_that_is_cleared_has_delivered_a_prefix() {
+    on_both(|| {
+        for _ in 0..20 {
+            let (sender, receiver) = channel::clearable();
+            for number in 0..20_000 {
+                sender.send(number);
+            }
+            let (report_begin, begin) = labrt::oneshot::channel();
+            let consumer = labrt::spawn(move || {
+                report_begin.send(()).unwrap();
+                for (expected, number) in receiver.iter().enumerate() {
+                    assert_eq!(number, expected);
+                    labrt::sleep(Duration::from_micros(1));
+                }
+            });
+
+            begin.recv().unwrap();
+            sender.clear();
+            drop(sender);
+            consumer.join().unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_cleared_channel_times_out_delivers_and_disconnects_like_any_other() {
+    on_both(|| {
+        let (sender, receiver) = channel::clearable();
+        sender.send("cleared");
+        sender.clear();
+        assert_eq!(receiver.recv_timeout(Duration::ZERO), Err(RecvTimeoutError::Timeout));
+        assert_eq!(receiver.recv_timeout(ms(2)), Err(RecvTimeoutError::Timeout));
+
+        labrt::spawn(move || {
+            for value in ["first", "second"] {
+                labrt::sleep(ms(2));
+                sender.send(value);
+            }
+            labrt::sleep(ms(2));
+        });
+        assert_eq!(receiver.recv_timeout(Duration::MAX), Ok("first"));
+        assert_eq!(receiver.recv(), Ok("second"));
+        assert_eq!(receiver.recv(), Err(RecvError));
+    });
+}

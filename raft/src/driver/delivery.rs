@@ -5,7 +5,7 @@
 //! channel: Raft discards an entry only when the service has included it in a snapshot, and an
 //! installed snapshot replaces everything before it.
 
-use labrt::channel::{self, Receiver, Sender};
+use labrt::channel::{self, ClearableSender, Receiver};
 
 use crate::apply_msg::ApplyMsg;
 use crate::consensus::Node;
@@ -13,16 +13,14 @@ use crate::types::{Index, IndexRange, Snapshot};
 
 /// The sending end of the apply channel.
 pub(super) struct Delivery {
-    apply: Sender<ApplyMsg>,
-    /// The receiving end, used to remove messages that the service has not received yet.
-    undelivered: Receiver<ApplyMsg>,
+    apply: ClearableSender<ApplyMsg>,
 }
 
 impl Delivery {
     /// Creates the apply channel. The receiver is for the service.
     pub(super) fn new() -> (Delivery, Receiver<ApplyMsg>) {
-        let (apply, applied) = channel::unbounded();
-        (Delivery { apply, undelivered: applied.clone() }, applied)
+        let (apply, applied) = channel::clearable();
+        (Delivery { apply }, applied)
     }
 
     /// Sends the snapshot that one step has installed and the entries that it has committed, except
@@ -40,26 +38,22 @@ impl Delivery {
             // The snapshot includes whatever is still waiting in the channel.
             self.clear();
             last_sent = Some(snapshot.last.index);
-            self.send_one(snapshot.into());
+            self.apply.send(snapshot.into());
         }
 
         for index in committed.into_iter().flatten().filter(|index| !node.is_change(*index)) {
             let entry = node.entry(index).expect("a committed entry is not in the log");
             let command = entry.command.clone();
-            self.send_one(ApplyMsg::Command { index, term: entry.term, command });
+            self.apply.send(ApplyMsg::Command { index, term: entry.term, command });
             last_sent = Some(index);
         }
         last_sent
     }
 
-    fn send_one(&self, message: ApplyMsg) {
-        // Sending cannot fail, because `undelivered` keeps the channel connected.
-        let _ = self.apply.send(message);
-    }
-
-    /// Removes all messages that the service has not received.
+    /// Removes all messages that the service has not received. That takes a single step, because
+    /// the service could otherwise receive some of them meanwhile, and execute a log with gaps.
     pub(super) fn clear(&self) {
-        while self.undelivered.try_recv().is_ok() {}
+        self.apply.clear();
     }
 }
 
