@@ -113,7 +113,14 @@ impl Replica<Machine> {
         if !is_up_to_date {
             return TimeReply { outcome: Err(Error::WrongLeader) };
         }
-        TimeReply { outcome: Ok(self.rsm().with_machine(|machine| machine.sessions().now())) }
+
+        // A server that has stopped meanwhile may have restored only a part of a snapshot.
+        let rsm = self.rsm();
+        let outcome = rsm.with_machine(|machine| {
+            let is_stopped = rsm.raft().state().is_stopped();
+            if is_stopped { Err(Error::WrongLeader) } else { Ok(machine.sessions().now()) }
+        });
+        TimeReply { outcome }
     }
 
     /// Submits a Get that changes nothing, and returns whether it was executed in time.

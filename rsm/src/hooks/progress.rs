@@ -23,10 +23,12 @@ impl<M: StateMachine> Rsm<M> {
         executed
     }
 
-    /// Like [`with_machine`](Rsm::with_machine), but returns `None` if the machine is in use.
+    /// Like [`with_machine`](Rsm::with_machine), but returns `None` if the machine is in use, or if
+    /// the server has stopped and may have left it half changed.
     #[doc(hidden)] // for a server's event loop
     pub fn try_with_machine<R>(&self, look: impl FnOnce(&M) -> R) -> Option<R> {
-        self.shared.machine.try_lock().map(|machine| look(&machine))
+        let machine = self.shared.machine.try_lock()?;
+        if self.raft().state().is_stopped() { None } else { Some(look(&machine)) }
     }
 
     /// How long a machine that keeps up usually needs for the entries that are committed now.

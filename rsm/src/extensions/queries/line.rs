@@ -191,7 +191,11 @@ impl<M: Queries> Line<M> {
         rsm: &Rsm<H>,
         now: Instant,
     ) -> Option<Released<M>> {
-        match rsm.with_machine(|state| run_query(|| self.query_and_claim(state.hosted(), now))) {
+        let ask = |state: &H| run_query(|| self.query_and_claim(state.hosted(), now));
+        let Ok(outcome) = rsm.shared.read_machine(ask) else {
+            return Some(self.release_all(Answer::NotLeader));
+        };
+        match outcome {
             Ok(Some(WakeUp { answer, count })) => {
                 let waiters = self.waiters.drain(..count).collect();
                 Some(Released { waiters, answer: Answer::Done(Some(answer)) })

@@ -74,20 +74,20 @@ impl<M: StateMachine> Rsm<M> {
         read: fn(&M) -> G::Reply,
         caller: Responder<G>,
     ) {
-        if let Some(reply) = self.shared.machine.try_lock().map(|machine| read(&machine)) {
+        if let Some(reply) = self.try_with_machine(read) {
             return caller.respond(&reply);
         }
 
         // Without a next entry the response would never be sent, so wait for the lock in that case.
         let next = self.shared.pending.lock().applied.next();
         if !self.expects_another_entry() {
-            return caller.respond(&self.with_machine(read));
+            return respond_from_machine(&self.shared, read, caller);
         }
 
         let weak = Arc::downgrade(&self.shared);
         self.shared.when_executed(next, move |executed| {
-            if let (Ok(()), Some(rsm)) = (executed, Rsm::upgrade_weak(&weak)) {
-                caller.respond(&rsm.with_machine(read));
+            if let (Ok(()), Some(shared)) = (executed, weak.upgrade()) {
+                respond_from_machine(&shared, read, caller);
             }
         });
     }
@@ -97,5 +97,16 @@ impl<M: StateMachine> Rsm<M> {
     fn expects_another_entry(&self) -> bool {
         let state = self.shared.hooks.admission.state.lock();
         state.admitted.len() + state.queue.len() > 1
+    }
+}
+
+/// Waits for the machine, and responds with what `read` finds. A stopped server does not reply.
+fn respond_from_machine<M: StateMachine, G: Method>(
+    shared: &Shared<M>,
+    read: fn(&M) -> G::Reply,
+    caller: Responder<G>,
+) {
+    if let Ok(reply) = shared.read_machine(read) {
+        caller.respond(&reply);
     }
 }
