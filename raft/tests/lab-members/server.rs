@@ -67,7 +67,14 @@ fn make_fillable(disk: Persister, is_full: Arc<AtomicBool>) -> Persister {
     let header = disk.header();
     let snapshot = disk.stored_snapshot();
     let content = Content { header, records: disk.records().into(), snapshot };
-    Persister::on(Box::new(FillableDisk { disk, is_full }), content)
+    let is_new = disk.is_declared_new();
+
+    // Without the declaration, a new server that first hears from a leader would begin a recovery.
+    let fillable = Persister::on(Box::new(FillableDisk { disk, is_full }), content);
+    if is_new {
+        fillable.declare_new().expect("a new disk is empty");
+    }
+    fillable
 }
 
 /// The disk of the tester, with a flag that makes it report that it is full.
