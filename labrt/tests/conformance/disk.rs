@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use labrt::{Content, Medium, Persister, StoredSnapshot, TornWrite, Write, WriteError};
 
-use crate::{ms, on_both};
+use crate::{in_sim, join_all, ms, on_both};
 
 /// Arguments of [`Persister::fail_write`], which counts writes from 1. A plan for no write cancels
 /// the earlier plan.
@@ -238,5 +238,81 @@ fn a_cancelled_failure_does_not_happen() {
         disk.fail_write(NEXT_WRITE, WriteError::Io, TornWrite::Nothing);
         disk.fail_write(NO_WRITE, WriteError::Io, TornWrite::Nothing);
         assert_eq!(disk.write(Write::default()), Ok(()));
+    });
+}
+
+// ---- ownership ---------------------------------------------------------------------------------
+
+#[test]
+fn only_the_newest_owner_and_the_program_can_write() {
+    on_both(|| {
+        let disk = Persister::new();
+        let first = disk.take_over(0);
+        first.write(append(&["first"])).unwrap();
+
+        let second = disk.take_over(0);
+        assert_eq!(first.write(append(&["replaced"])), Err(WriteError::FormerOwner));
+        second.write(append(&["second"])).unwrap();
+
+        assert!(second.release());
+        assert!(!second.release(), "it has released the disk already");
+        assert_eq!(second.write(append(&["released"])), Err(WriteError::FormerOwner));
+        disk.write(append(&["program"])).unwrap();
+        assert_eq!(disk.records(), ["first", "second", "program"].map(record));
+    });
+}
+
+/// A medium whose writes take 10 ms.
+struct SlowMedium;
+
+impl Medium for SlowMedium {
+    fn write(&self, _: &Write) -> Result<(), WriteError> {
+        labrt::sleep(ms(10));
+        Ok(())
+    }
+}
+
+/// The second write has passed the first check of the owner, and waits for the first write.
+#[test]
+fn a_write_that_waits_for_the_medium_fails_if_its_owner_stops_meanwhile() {
+    in_sim(|| {
+        let disk = Persister::on(Box::new(SlowMedium), Content::default());
+        let owner = disk.take_over(0);
+        let begin_write = |text| {
+            let owner = owner.clone();
+            let write = labrt::spawn(move || owner.write(append(&[text])));
+            labrt::sleep(ms(1));
+            write
+        };
+        let writes = vec![begin_write("begun"), begin_write("waiting")];
+
+        owner.release();
+        assert_eq!(join_all(writes), [Ok(()), Err(WriteError::FormerOwner)]);
+        assert_eq!(disk.records(), [record("begun")]);
+    });
+}
+
+/// An owner may ask only after its successor has started, and one that has released the disk has
+/// nothing left to stop.
+#[test]
+fn an_owner_hears_of_its_replacement_unless_it_has_released_the_disk() {
+    on_both(|| {
+        let disk = Persister::new();
+        let (reports, replaced) = labrt::channel::unbounded();
+        let watch = |owner: &Persister, name: &'static str| {
+            let reports = reports.clone();
+            owner.when_replaced(move || reports.send(name).unwrap());
+        };
+
+        watch(&disk.take_over(0), "early");
+        let late = disk.take_over(0);
+        let released = disk.take_over(0);
+        watch(&late, "late");
+        watch(&released, "released");
+        released.release();
+        disk.take_over(0);
+
+        let names = [(); 3].map(|()| replaced.try_recv().ok());
+        assert_eq!(names, [Some("early"), Some("late"), None]);
     });
 }

@@ -103,7 +103,7 @@ fn answer(shared: &Arc<Shared>, state: &mut State, request: Request) -> Option<A
 
 /// Whether the server is running, and its unfinished writes allow it to take this request.
 fn can_handle_now(shared: &Shared, state: &State, request: &Request) -> bool {
-    if state.is_stopped || state.save_queue.is_full() {
+    if shared.has_stopped() || state.save_queue.is_full() {
         return false;
     }
 

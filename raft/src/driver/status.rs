@@ -13,8 +13,8 @@ use crate::types::Term;
 const ROLE_BITS: u32 = 2;
 const ROLE_MASK: u64 = (1 << ROLE_BITS) - 1;
 
-/// The roles, indexed by their discriminants.
-const ROLES: [Role; 4] = [Role::Follower, Role::Candidate, Role::Leader, Role::Stopped];
+/// The roles of a running server, indexed by their discriminants.
+const ROLES: [Role; 3] = [Role::Follower, Role::Candidate, Role::Leader];
 
 /// The status of a running server. Users are not told whether a candidate is in its pre-vote.
 pub(super) fn status_of(node: &Node) -> Status {
@@ -26,8 +26,9 @@ pub(super) fn status_of(node: &Node) -> Status {
     Status { term: node.term(), role }
 }
 
-/// A status that is changed under Raft's lock and read without it: the term is in the upper 62
-/// bits, the role in the other two. Terms grow by one in an election, so 62 bits are enough.
+/// The status after the last step, which is changed under Raft's lock and read without it. The term
+/// is in the upper 62 bits, the role in the other two. Terms grow by one in an election, so 62 bits
+/// are enough.
 pub(super) struct AtomicStatus(AtomicU64);
 
 impl AtomicStatus {
@@ -60,7 +61,7 @@ mod tests {
     fn a_status_is_read_as_it_was_set() {
         let max_term = Term::new(u64::MAX >> ROLE_BITS);
         let atomic = AtomicStatus::new(Status { term: Term::ZERO, role: Role::Follower });
-        for role in [Role::Follower, Role::Candidate, Role::Leader, Role::Stopped] {
+        for role in ROLES {
             for term in [Term::ZERO, max_term] {
                 atomic.set(Status { term, role });
                 assert_eq!(atomic.get(), Status { term, role });

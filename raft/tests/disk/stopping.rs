@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use labrpc::Group;
 use labrt::{Node, Persister, TornWrite, WriteError, sleep};
-use raft::{Error, Index, Options, ProposeError, Raft, ReadError, Tuning};
+use raft::messages::{RequestVoteArgs, VoteKind};
+use raft::types::LogPosition;
+use raft::{Error, Index, Options, ProposeError, Raft, ReadError, RequestVote, ServerId, Tuning};
 
 use crate::hosts::{self, Identity, try_commit, try_start};
-use crate::support::{ANY_SEED, commit, simulate, start_alone};
+use crate::support::{ANY_SEED, Follower, T1, T2, commit, position, simulate, start_alone};
 
 const WRITE_TIME: Duration = Duration::from_millis(20);
 
@@ -164,14 +166,51 @@ fn a_successor_keeps_what_was_committed_while_it_started() {
     });
 }
 
+/// A vote changes no record of the log.
 #[test]
-fn a_killed_leader_sends_no_more_parts_of_a_snapshot() {
-    /// Five parts, of which each takes a second.
+fn a_successor_keeps_a_vote_that_was_granted_while_it_started() {
+    simulate(ANY_SEED, || {
+        let disk = Persister::new();
+        let old = Follower::start(&disk);
+        old.append(T1, LogPosition::ZERO, &[T1]);
+        sleep(A_WHILE); // it refuses votes while it hears from a leader
+
+        let candidate = ServerId::new(2);
+        let vote_during_check = |_: &mut dyn Iterator<Item = &raft::Command>| {
+            let last = position(1, T1);
+            let request = RequestVoteArgs {
+                term: T2,
+                candidate,
+                last,
+                kind: VoteKind::Vote,
+                is_member: true,
+            };
+            assert!(old.end.call::<RequestVote>(&request).unwrap().granted);
+            Ok(())
+        };
+        let options = Options { peers: Group::new(3).ends(), ..options_on(&disk) };
+        let (new, _applied) = Raft::start_if(options, vote_during_check).unwrap();
+
+        let view = new.inspect(|node| node.view());
+        assert_eq!((view.term, view.voted_for), (T2, Some(candidate)));
+    });
+}
+
+/// A group whose leader has just sent the first of the five parts of a snapshot.
+struct SnapshotTransfer {
+    group: Group,
+    servers: Vec<Raft>,
+    leader: usize,
+    follower: usize,
+}
+
+impl SnapshotTransfer {
+    /// Each part takes a second.
     const SNAPSHOT_BYTES: usize = 20 << 20;
     const BYTES_PER_SECOND: u64 = 4 << 20;
 
-    simulate(ANY_SEED, || {
-        // Set up: a follower lacks entries that the leader has replaced with a snapshot.
+    fn begin() -> SnapshotTransfer {
+        // A follower lacks entries that the leader has replaced with a snapshot.
         let group = Group::new(3);
         let servers: Vec<Raft> = group.hosts().iter().map(hosts::start).collect();
         let leader = try_commit(&servers).unwrap();
@@ -179,22 +218,43 @@ fn a_killed_leader_sends_no_more_parts_of_a_snapshot() {
         group.partition(&[follower]);
         let last = servers[leader].propose("missed").unwrap().index;
         sleep(Duration::from_millis(100));
-        servers[leader].snapshot(last, vec![7; SNAPSHOT_BYTES]);
+        servers[leader].snapshot(last, vec![7; Self::SNAPSHOT_BYTES]);
 
-        // Kill the leader while its first part is on the way.
+        // It returns, over a narrow link.
         let network = group.network();
         let name = format!("S{leader}");
-        network.set_bandwidth(&name, format!("S{follower}"), Some(BYTES_PER_SECOND));
+        network.set_bandwidth(&name, format!("S{follower}"), Some(Self::BYTES_PER_SECOND));
         let parts = || network.calls_of(&name, "SnapshotPart");
         let parts_before = parts();
         group.partition(&[]);
         while parts() == parts_before {
             sleep(Duration::from_millis(10));
         }
+        SnapshotTransfer { group, servers, leader, follower }
+    }
+}
+
+#[test]
+fn a_killed_leader_sends_no_more_parts_of_a_snapshot() {
+    simulate(ANY_SEED, || {
+        let SnapshotTransfer { group, servers, leader, .. } = SnapshotTransfer::begin();
         servers[leader].kill();
 
-        let calls_before = network.traffic_of(&name).calls;
+        let calls = || group.network().traffic_of(&format!("S{leader}")).calls;
+        let calls_before = calls();
         sleep(A_WHILE);
-        assert_eq!(network.traffic_of(&name).calls, calls_before);
+        assert_eq!(calls(), calls_before);
+    });
+}
+
+/// A leader sends InstallSnapshot only after all parts have been accepted.
+#[test]
+fn a_killed_follower_accepts_no_more_parts_of_a_snapshot() {
+    simulate(ANY_SEED, || {
+        let SnapshotTransfer { group, servers, leader, follower } = SnapshotTransfer::begin();
+        servers[follower].kill();
+
+        sleep(A_WHILE);
+        assert_eq!(group.network().calls_of(&format!("S{leader}"), "InstallSnapshot"), 0);
     });
 }

@@ -28,7 +28,7 @@ impl Shared {
     #[inline]
     pub(in crate::driver) fn stop_if_contradicted(&self, state: &mut State, request: &Request) {
         let Some(known_committed) = state.contradiction_check.known_committed else { return };
-        if state.is_stopped || request.term() < state.node.term() {
+        if self.has_stopped() || request.term() < state.node.term() {
             return;
         }
 
