@@ -90,6 +90,8 @@ pub mod channel;
 mod disk;
 pub mod events;
 pub mod files;
+#[doc(hidden)] // for the library's Raft and rsm
+pub mod fine;
 pub mod future;
 pub mod hang;
 mod line;

@@ -15,6 +15,7 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 
 pub use crate::channel::{RecvError, RecvTimeoutError, TryRecvError};
+use crate::fine;
 use crate::line::Line;
 use crate::sim::{self, Context, RunId, Waiter};
 use crate::threads::{self, Blocked};
@@ -80,8 +81,10 @@ impl<T> Sender<T> {
     /// Returns the value if the receiver has been dropped.
     #[track_caller]
     pub fn send(mut self, value: T) -> Result<(), T> {
+        let at = Location::caller();
+        fine::point(at);
         let shared = self.shared.take().expect("a sender sends once");
-        shared.check_thread(Location::caller());
+        shared.check_thread(at);
 
         let mut state = shared.state.lock();
         let State::Empty(waiter) = *state else {
@@ -93,11 +96,14 @@ impl<T> Sender<T> {
         *state = State::Full(value);
         drop(state);
         shared.wake(waiter);
+        fine::point(at);
         Ok(())
     }
 
     /// Whether the receiver was dropped.
+    #[track_caller]
     pub fn is_closed(&self) -> bool {
+        fine::point(Location::caller());
         self.shared.as_ref().is_none_or(|shared| matches!(*shared.state.lock(), State::Closed))
     }
 }
@@ -138,7 +144,14 @@ impl<T> Receiver<T> {
     ///
     /// # Errors
     /// [`TryRecvError`] if it was not sent yet, or will never be.
+    #[track_caller]
     pub fn try_recv(&self) -> Result<T, TryRecvError> {
+        fine::point(Location::caller());
+        self.take()
+    }
+
+    /// Removes the value, while no other simulated task runs.
+    fn take(&self) -> Result<T, TryRecvError> {
         let mut state = self.shared.state.lock();
         match std::mem::replace(&mut *state, State::Closed) {
             State::Full(value) => Ok(value),
@@ -164,8 +177,9 @@ impl<T> Receiver<T> {
     ) -> Result<T, RecvTimeoutError> {
         self.shared.check_thread(at);
         let deadline = timeout.map(|timeout| now() + timeout);
+        fine::point(at);
         loop {
-            match self.try_recv() {
+            match self.take() {
                 Ok(value) => return Ok(value),
                 Err(TryRecvError::Disconnected) => return Err(RecvTimeoutError::Disconnected),
                 Err(TryRecvError::Empty) => {}
@@ -180,7 +194,7 @@ impl<T> Receiver<T> {
                 return Err(RecvTimeoutError::Disconnected);
             } else if self.shared.suspend_task(wait, deadline, at) == Wakeup::TimedOut {
                 // The value may have been sent between the deadline and this task's turn.
-                return self.try_recv().map_err(TryRecvError::into_timeout_error);
+                return self.take().map_err(TryRecvError::into_timeout_error);
             }
         }
     }

@@ -8,6 +8,7 @@ mod on_threads;
 
 use std::panic::Location;
 
+use crate::fine;
 use crate::line::Line;
 use crate::node::Node;
 use crate::oneshot::{self, Receiver};
@@ -116,6 +117,7 @@ fn spawn_simulated<T: Send + 'static>(
         let _ = sender.send(Ok(value));
     };
     let simulated = sim::spawn_task(node, name, at, Box::new(body));
+    fine::point(at);
     JoinHandle { result, simulated }
 }
 
@@ -132,6 +134,7 @@ fn spawn_without_handle(
         Context::Threads => ThreadTask { node, name, at }.spawn_detached(start, body),
         _ => {
             sim::spawn_task(node.sim_id(), name, at, body);
+            fine::point(at);
         }
     }
 }
@@ -192,7 +195,9 @@ impl<T> JoinHandle<T> {
     }
 
     /// Whether the task has ended, whatever the reason.
+    #[track_caller]
     pub fn is_finished(&self) -> bool {
+        fine::point(Location::caller());
         if self.is_on_thread() {
             self.result.is_settled()
         } else {

@@ -159,8 +159,10 @@ pub fn sleep_until(deadline: Instant) {
 /// take locks that are held briefly. Networks and timers are built from callbacks; for other
 /// purposes a task that waits is clearer. On threads, a callback without a delay is called before
 /// this function returns.
+#[track_caller]
 pub fn after(delay: Duration, callback: impl FnOnce() + Send + 'static) {
     after_boxed(delay, Box::new(callback));
+    crate::fine::point(Location::caller());
 }
 
 /// The non-generic part of [`after`], which is compiled only once.

@@ -16,7 +16,7 @@ use crate::story::{self, Story};
 use crate::workspace::{SCENES, Workspace};
 
 /// Settings in the user's environment that would make a run differ from the one in the book.
-const IGNORED_VARIABLES: [&str; 3] = ["LAB_DISK", "LAB_LOAD", "LAB_RULES"];
+const IGNORED_VARIABLES: [&str; 4] = ["LAB_DISK", "LAB_FINE", "LAB_LOAD", "LAB_RULES"];
 
 /// Any seed would do, because a scene leaves nothing to chance.
 const SCENE_SEED: &str = "1";

@@ -19,7 +19,7 @@ const WORKER_TIMEOUT: &str = "--worker-timeout";
 const BINARY: &str = "--binary";
 
 /// These say how the servers under test work.
-const SERVER_VARIABLES: [&str; 3] = ["LAB_DISK", "LAB_LOAD", "LAB_RULES"];
+const SERVER_VARIABLES: [&str; 4] = ["LAB_DISK", "LAB_FINE", "LAB_LOAD", "LAB_RULES"];
 
 /// The value of a setting in which merged reports differ.
 const MIXED: &str = "(mixed)";

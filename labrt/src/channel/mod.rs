@@ -160,7 +160,9 @@ impl<T> Receiver<T> {
     }
 
     /// How many values are waiting to be received.
+    #[track_caller]
     pub fn len(&self) -> usize {
+        crate::fine::point(Location::caller());
         match &self.0 {
             ReceiverKind::Threads(receiver) => receiver.values.len(),
             ReceiverKind::Simulated(channel) => channel.len(),
@@ -168,6 +170,7 @@ impl<T> Receiver<T> {
     }
 
     /// Whether no value is waiting to be received.
+    #[track_caller]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

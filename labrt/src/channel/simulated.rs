@@ -28,6 +28,7 @@ use parking_lot::Mutex;
 
 use super::error::{RecvTimeoutError, SendError, TryRecvError, TrySendError};
 use super::watch::Watch;
+use crate::fine;
 use crate::is_simulated;
 use crate::line::Line;
 use crate::sim::{self, FirstSend, RunId, Waiter};
@@ -142,11 +143,13 @@ impl<T> Channel<T> {
     pub(super) fn send(&self, value: T, at: Line) -> Result<(), SendError<T>> {
         self.check_thread(at);
         sim::send_point(at);
-        if self.is_rendezvous() {
+        let result = if self.is_rendezvous() {
             self.send_rendezvous(value, at)
         } else {
             self.send_buffered(value, at)
-        }
+        };
+        fine::point(at);
+        result
     }
 
     /// Queues a value as soon as the queue has space for it.
@@ -213,6 +216,7 @@ impl<T> Channel<T> {
 
     pub(super) fn try_send(&self, value: T, at: Line) -> Result<(), TrySendError<T>> {
         self.check_thread(at);
+        fine::point(at);
         let mut state = self.state.lock();
         if state.receiver_count == 0 {
             drop(state);
@@ -267,6 +271,13 @@ impl<T> Channel<T> {
     // ---- receiving -----------------------------------------------------------------------------
 
     pub(super) fn try_recv(&self, at: Line) -> Result<T, TryRecvError> {
+        fine::point(at);
+        self.take(at)
+    }
+
+    /// Removes the oldest value. No other task runs meanwhile, so a receiver that finds none can
+    /// begin to wait without missing a wake-up.
+    fn take(&self, at: Line) -> Result<T, TryRecvError> {
         self.check_thread(at);
         let mut state = self.state.lock();
         match state.queue.pop_front() {
@@ -287,13 +298,15 @@ impl<T> Channel<T> {
 
     /// Removes all values, while no other task runs.
     pub(super) fn take_all(&self, at: Line) -> Vec<T> {
-        std::iter::from_fn(|| self.try_recv(at).ok()).collect()
+        fine::point(at);
+        std::iter::from_fn(|| self.take(at).ok()).collect()
     }
 
     /// Waits for a value. A task that is woken tries again, because another may have been faster.
     pub(super) fn recv(&self, deadline: Option<Instant>, at: Line) -> Result<T, RecvTimeoutError> {
+        fine::point(at);
         loop {
-            match self.try_recv(at) {
+            match self.take(at) {
                 Ok(value) => return Ok(value),
                 Err(TryRecvError::Disconnected) => return Err(RecvTimeoutError::Disconnected),
                 Err(TryRecvError::Empty) => {}
@@ -305,7 +318,7 @@ impl<T> Channel<T> {
             let timed_out = self.wait_to_receive(deadline, at);
             if timed_out {
                 // A value may have arrived between the deadline and this task's turn.
-                return self.try_recv(at).map_err(TryRecvError::into_timeout_error);
+                return self.take(at).map_err(TryRecvError::into_timeout_error);
             }
         }
     }

@@ -100,6 +100,10 @@ pub struct Config {
     pub lock_yield_one_in: u32,
     /// How often and for how long tasks are delayed. Default: never.
     pub pauses: Pauses,
+    /// Turns on the [fine mode](crate::fine) for the source files whose paths contain one of these
+    /// texts. Default: none.
+    #[doc(hidden)] // for the library's own tests
+    pub fine: &'static [&'static str],
     /// The size of a task's stack in bytes. Untouched pages cost no memory. Default: 1 MiB,
     /// half of an OS thread's, which leaves room for the large frames of unoptimised code.
     pub stack_size: usize,
@@ -132,6 +136,7 @@ impl Config {
             tasks: 5_000,
             lock_yield_one_in: 8,
             pauses: Pauses::NONE,
+            fine: &[],
             stack_size: 1024 * 1024,
             record: false,
             goes_on: false,

@@ -22,8 +22,8 @@ use super::world::{Callback, Next, World, with_world};
 use crate::line::Line;
 pub(crate) use blocking::{block, block_on_lock, may_block};
 pub(crate) use switch_points::{
-    crash_node, lock_point, pause_node, read_clock, send_point, snapshot_point, switch_point,
-    yield_now,
+    crash_node, feigns_contention, fine_point, lock_point, pause_node, read_clock, send_point,
+    snapshot_point, switch_point, yield_now,
 };
 pub(super) use unwinding::unwind_stopped;
 use unwinding::{Killed, Stopped};

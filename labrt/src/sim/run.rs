@@ -25,6 +25,7 @@ use super::trace::{Divergence, Event};
 use super::watchdog::{Verdict, Watchdog};
 use super::world::{self, World, with_world};
 use super::{coroutine, stacks};
+use crate::fine;
 use crate::line::Line;
 use crate::threads::start_os_thread;
 
@@ -247,6 +248,7 @@ fn simulate(
 
     // From here on, every call of labrt on this thread is simulated.
     context::set_run(live.id);
+    fine::set_on(!config.fine.is_empty());
     world::install(Some(Box::new(World::new(config, Arc::clone(&progress)))));
     context::set_context(Context::Scheduler);
 
@@ -256,6 +258,7 @@ fn simulate(
     // Turn this thread back into an ordinary one, and collect what the run has left.
     progress.detach_from_thread();
     drop(live);
+    fine::set_on(false);
     context::set_run(NO_RUN);
     context::set_context(Context::Threads);
     let mut world = world::install(None).expect("the world is there until here");

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::mutex::MutexGuard;
+use crate::fine;
 use crate::line::Line;
 use crate::sim::{self, Context, NO_RUN, Waiter, World};
 use crate::threads::{self, Blocked};
@@ -102,6 +103,8 @@ impl Condvar {
         deadline: Option<Instant>,
         at: Line,
     ) -> bool {
+        fine::point(at);
+
         // A task that is being killed cannot wait. Report a timeout, which ends the caller's loop.
         if !sim::may_block() {
             return deadline.is_some();
@@ -139,7 +142,7 @@ impl Condvar {
             Context::Threads => {
                 self.real.notify_one();
             }
-            _ => self.wake_simulated(World::wake_one),
+            _ => self.wake_simulated(World::wake_one, Location::caller()),
         }
     }
 
@@ -151,12 +154,13 @@ impl Condvar {
             Context::Threads => {
                 self.real.notify_all();
             }
-            _ => self.wake_simulated(World::wake_all),
+            _ => self.wake_simulated(World::wake_all, Location::caller()),
         }
     }
 
     /// Lets `wake` wake some of the simulated waiters, if there are any.
-    fn wake_simulated(&self, wake: impl FnOnce(&mut World, &mut Vec<Waiter>)) {
+    fn wake_simulated(&self, wake: impl FnOnce(&mut World, &mut Vec<Waiter>), at: Line) {
+        fine::point(at);
         let mut waiters = self.waiters.lock();
         if !waiters.is_empty() {
             sim::with_world(|world| wake(world, &mut waiters));

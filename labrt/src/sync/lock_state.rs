@@ -7,6 +7,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use crate::fine;
 use crate::line::Line;
 use crate::sim::{self, NO_RUN, RunId, Waiter};
 use crate::threads;
@@ -115,6 +116,20 @@ impl LockState {
         // before has already woken the next waiter, so the callback must not wake another.
         if self.has_waiters.load(Ordering::Relaxed) && !sim::is_inspecting() {
             self.wake_one();
+        }
+    }
+
+    /// [`on_release`](LockState::on_release) for a task that goes on, rather than waits. The fine mode
+    /// has a point afterwards, which belongs to the line that has taken the lock.
+    pub(super) fn on_unlock(&self) {
+        if !fine::is_on() {
+            return self.on_release();
+        }
+
+        let taken_at = sim::with_world(|world| world.tasks.taken_at(self.address()));
+        self.on_release();
+        if let Some(at) = taken_at {
+            fine::point(at);
         }
     }
 

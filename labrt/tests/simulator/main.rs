@@ -8,6 +8,7 @@
 mod aborts;
 mod crash;
 mod faults;
+mod fine;
 mod looks;
 mod memory;
 mod misuse;

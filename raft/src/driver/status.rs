@@ -3,7 +3,9 @@
 //! Term and role share one atomic word. If they were read separately, a caller could combine an old
 //! role with a new term, and conclude that a deposed leader leads its successor's term.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
+
+use labrt::fine::AtomicU64;
 
 use crate::consensus::{Node, RoleKind};
 use crate::status::{Role, Status};
@@ -40,6 +42,7 @@ impl AtomicStatus {
         self.0.store(pack(status), Ordering::Release);
     }
 
+    #[track_caller]
     pub(super) fn get(&self) -> Status {
         unpack(self.0.load(Ordering::Acquire))
     }

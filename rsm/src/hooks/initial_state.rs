@@ -27,14 +27,14 @@ impl<M: StateMachine> Rsm<M> {
     /// the announcement is executed. It may block, but no entry is executed meanwhile.
     #[doc(hidden)] // for the server framework
     pub fn save_initial_state_if(&self, approve: impl FnOnce(&Rsm<M>) -> bool + Send + 'static) {
-        *self.shared.hooks.first_snapshot.lock() = Some(Box::new(approve));
+        *self.shared.hooks.first_snapshot.lock_briefly() = Some(Box::new(approve));
     }
 }
 
 /// Requests the first snapshot, if the program has asked for it and the server has none yet. Called
 /// before each announcement, the log entry that activates a release, is executed.
 pub(super) fn maybe_request_snapshot<M: StateMachine>(shared: &Arc<Shared<M>>) {
-    let Some(approve) = shared.hooks.first_snapshot.lock().take() else { return };
+    let Some(approve) = shared.hooks.first_snapshot.lock_briefly().take() else { return };
     let has_snapshot = shared.raft.inspect(|node| node.base().index) > Index::ZERO;
     let rsm = Rsm { shared: Arc::clone(shared), raft: shared.raft.clone() };
     if !has_snapshot && approve(&rsm) {

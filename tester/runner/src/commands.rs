@@ -27,7 +27,10 @@ impl ServerVariables {
             Some((name.to_owned(), value))
         };
         ServerVariables(
-            ["LAB_DISK", "LAB_LOAD", "LAB_RULES"].into_iter().filter_map(read).collect(),
+            ["LAB_DISK", "LAB_FINE", "LAB_LOAD", "LAB_RULES"]
+                .into_iter()
+                .filter_map(read)
+                .collect(),
         )
     }
 

@@ -12,6 +12,7 @@
 //! ```
 //!
 //! A read of the snapshot is no such point, unless a test [asks for stalls there](snapshot_point).
+//! The library's own tests can turn on [further points](crate::fine).
 //!
 //! The [`World`] is the state of the run, and must not be borrowed while a task is suspended. So a
 //! point first reaches a [`Decision`], and then acts on it. The parameter `at` is always the user's
@@ -25,7 +26,7 @@ use crate::events::{self, Fault, Parts};
 use crate::line::Line;
 use crate::sim::context::{Context, context};
 use crate::sim::ids::NodeId;
-use crate::sim::world::{Waiter, World, with_world};
+use crate::sim::world::{Interruption, Waiter, World, with_world};
 use crate::sim::{coroutine, inspection};
 use crate::time::Instant;
 use crate::wait::Wait;
@@ -86,6 +87,29 @@ pub(crate) fn snapshot_point(at: Line) {
     carry_out(decision, at);
 }
 
+/// A point of the [fine mode](crate::fine), which must be on. It does not count towards a planned
+/// crash or stall, but the task's node may crash while the task is suspended here.
+#[cold]
+pub(crate) fn fine_point(at: Line) {
+    if !can_be_interrupted() {
+        return;
+    }
+
+    let decision = with_world(|world| {
+        // A dying task goes on to its next usual point, because this one may be in a destructor.
+        if world.is_dying() { Decision::Continue } else { decide_finely(world, at) }
+    });
+    carry_out(decision, at);
+}
+
+/// Whether the fine mode makes a timer callback's `try_lock` fail, as it can on threads.
+pub(crate) fn feigns_contention(at: Line) -> bool {
+    crate::fine::is_on()
+        && context() == Context::Scheduler
+        && !inspection::is_inspecting()
+        && with_world(|world| world.draw_contention(at))
+}
+
 // ---- what happens at a point --------------------------------------------------------------------
 
 /// The decision at a point where a task can let others run.
@@ -130,8 +154,19 @@ fn decide(world: &mut World, odds: YieldOdds, at: Line) -> Decision {
         begin_pause(world, nanos)
     } else if wants_to_yield || has_crashed {
         Decision::Yield
+    } else if world.interruptions.is_some() {
+        decide_finely(world, at)
     } else {
         Decision::Continue
+    }
+}
+
+/// Decides what the fine mode does to the running task.
+fn decide_finely(world: &mut World, at: Line) -> Decision {
+    match world.draw_interruption(at) {
+        None => Decision::Continue,
+        Some(Interruption::Yield) => Decision::Yield,
+        Some(Interruption::Stall { nanos }) => begin_pause(world, nanos),
     }
 }
 

@@ -177,6 +177,10 @@ impl Delays {
         self.restart_countdown();
     }
 
+    pub(super) fn has_pauses(&self) -> bool {
+        self.pause_one_in > 0
+    }
+
     /// Draws the number of points until the next pause, from a range whose mean is `pause_one_in`.
     /// The generator's range limits that mean to 2^31.
     fn restart_countdown(&mut self) {

@@ -95,7 +95,7 @@ impl<M: StateMachine> Rsm<M> {
     /// Whether clients have a request in progress that is yet to be executed. A single request
     /// proves nothing, because it may have been executed just now.
     fn expects_another_entry(&self) -> bool {
-        let state = self.shared.hooks.admission.state.lock();
+        let state = self.shared.hooks.admission.state.lock_briefly();
         state.admitted.len() + state.queue.len() > 1
     }
 }

@@ -52,7 +52,7 @@ impl<M: StateMachine> Rsm<M> {
         let overload = admission.overload_failure(timeout);
 
         // A server that no longer leads refuses its whole queue.
-        let mut state = admission.state.lock();
+        let mut state = admission.state.lock_briefly();
         let load = state.load(&admission.meter, now);
         let (refusal, max_time_in_queue) = match leadership {
             Ok(()) => {
@@ -136,7 +136,7 @@ impl<M: StateMachine> Shared<M> {
         let applied = self.pending.lock().applied;
         let is_leader = self.raft.state().is_leader();
         let limit = if is_leader { timeout } else { timeout.min(REQUEST_TIMEOUT) };
-        let oldest_admission = self.hooks.admission.state.lock().oldest_admission();
+        let oldest_admission = self.hooks.admission.state.lock_briefly().oldest_admission();
 
         // The timeout is meant for a leader that is cut off. On one that is merely slow, an answer
         // is on its way, and a retry would only add work.

@@ -37,6 +37,8 @@ pub struct TestOptions {
     pub(crate) is_serial: bool,
     /// See [`lenient`](TestOptions::lenient).
     pub(crate) is_lenient: bool,
+    /// See [`fine`](TestOptions::fine).
+    pub(crate) is_fine: bool,
     /// In the simulation: the time at which a report cuts its repetition of a stuck run short.
     pub(crate) stops_at: Option<Duration>,
 }
@@ -53,6 +55,7 @@ impl Default for TestOptions {
             input: None,
             is_serial: false,
             is_lenient: false,
+            is_fine: false,
             stops_at: None,
         }
     }
@@ -111,6 +114,14 @@ impl TestOptions {
     #[must_use]
     pub fn lenient(mut self) -> TestOptions {
         self.is_lenient = true;
+        self
+    }
+
+    /// Runs the simulation in [labrt's fine mode](labrt::fine), as `LAB_FINE=1` does for all tests.
+    #[doc(hidden)] // for the library's own tests
+    #[must_use]
+    pub fn fine(mut self) -> TestOptions {
+        self.is_fine = true;
         self
     }
 

@@ -54,7 +54,7 @@ impl Tasks {
     }
 
     /// The line at which a currently held lock was taken.
-    pub(in crate::sim) fn taken_at(&self, address: usize) -> Option<Line> {
+    pub(crate) fn taken_at(&self, address: usize) -> Option<Line> {
         self.held_locks.iter().find(|lock| lock.address == address).map(|lock| lock.taken)
     }
 
