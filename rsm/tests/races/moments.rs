@@ -1,0 +1,124 @@
+//! Races that need one particular moment, for which each test sets the scene.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
+
+use labrt::{channel, random_range, sleep};
+
+use crate::servers::{Servers, Stop};
+use crate::{WAIT_LIMIT, in_fine_mode, wait_until};
+
+/// The reader must not use a demand for the entry that it has just answered.
+fn demand_snapshots_between_requests() {
+    let servers = Servers::start(1, None);
+    let server = servers.get(servers.commit());
+    for _ in 0..10 {
+        server.submit(servers.probe()).unwrap();
+        server.take_snapshot();
+        server.submit(servers.probe()).unwrap();
+        wait_until("the snapshot includes the request that followed the demand", || {
+            server.raft().inspect(|node| node.base() == node.last())
+        });
+    }
+    server.kill();
+}
+
+#[test]
+fn a_snapshot_on_demand_includes_the_next_request() {
+    in_fine_mode!(10, demand_snapshots_between_requests);
+}
+
+/// The callbacks of reads and of clients' requests find their callers through the server, which
+/// may be gone by the time that they run.
+fn drop_a_server_whose_callers_wait(stop: Stop) {
+    let servers = Servers::start(3, None);
+    let leader = servers.commit();
+
+    let server = servers.get(leader);
+    for _ in 0..10 {
+        let witness = Arc::clone(&servers.witness);
+        let id = witness.begin_call("read");
+        server.read_then(WAIT_LIMIT, |_| (), move |_| witness.end_call(id));
+    }
+    for _ in 0..3 {
+        let witness = Arc::clone(&servers.witness);
+        let id = witness.begin_call("request of a client");
+        server.submit_for_client(servers.probe(), move |_| witness.end_call(id));
+    }
+    drop(server);
+
+    sleep(random_range(Duration::ZERO..=Duration::from_micros(500)));
+    servers.restart(leader, stop);
+    servers.finish();
+}
+
+#[test]
+fn the_callers_of_a_dropped_server_are_answered() {
+    in_fine_mode!(100, || drop_a_server_whose_callers_wait(Stop::Drop));
+}
+
+#[test]
+fn the_callers_of_a_server_that_is_killed_under_its_lock_and_dropped_are_answered() {
+    in_fine_mode!(30, || drop_a_server_whose_callers_wait(Stop::KillUnderLock));
+}
+
+/// A confirmed read and a snapshot both wait for the machine of a deposed leader.
+fn read_beside_a_failing_restore() {
+    let servers = Servers::start(3, None);
+    let index = servers.commit();
+    let server = servers.get(index);
+    servers.controls(index).fails_to_restore.store(true, SeqCst);
+
+    let (sender, reads) = channel::unbounded();
+    server.with_machine(|_| {
+        let then = move |is_half_changed| sender.send(is_half_changed).unwrap();
+        server.read_then(WAIT_LIMIT, |store| store.is_half_changed, then);
+        sleep(Duration::from_millis(200));
+
+        servers.leave_behind(index);
+        servers.group.partition(&[]);
+        wait_until("the server has a snapshot", || {
+            server.raft().inspect(|node| node.base().index.get() > 0)
+        });
+    });
+
+    assert_ne!(reads.recv().unwrap(), Ok(true), "a read has seen a half-changed machine");
+    wait_until("the server has stopped", || server.raft().state().is_stopped());
+    drop(server);
+    servers.drop_all();
+}
+
+#[test]
+fn no_read_sees_what_a_failed_restore_has_left() {
+    in_fine_mode!(20, read_beside_a_failing_restore);
+}
+
+/// A predecessor that is in the middle of a step must not write after its successor has read.
+fn replace_a_server_that_is_writing() {
+    let servers = Servers::start(1, None);
+    let old = servers.get(servers.commit());
+    let claims = Arc::clone(&servers);
+    let proposer = labrt::spawn(move || {
+        while old.submit(claims.probe()).is_ok() {
+            sleep(Duration::from_micros(100));
+        }
+    });
+
+    sleep(Duration::from_micros(100 * random_range(0..10)));
+    servers.restart(0, Stop::Replace);
+    proposer.join().unwrap();
+
+    let last = servers.get(0).raft().inspect(|node| node.last().index.get());
+    assert_eq!(
+        last,
+        servers.disk(0).record_count() as u64,
+        "the successor's log is not its disk's"
+    );
+    servers.finish();
+}
+
+#[test]
+fn a_successor_has_all_that_is_on_its_disk() {
+    in_fine_mode!(50, replace_a_server_that_is_writing);
+}
