@@ -26,7 +26,7 @@ const RIVALS: u64 = 8;
 /// The number of claims in a backlog. A thread needs thousands in order to get between two steps of
 /// another, whereas the simulator can do that anywhere.
 fn backlog_size() -> u64 {
-    if labrt::is_simulated() { 48 } else { 3000 }
+    if labrt::is_simulated() { 48 } else { 8000 }
 }
 
 /// What happens to the server with the backlog.
@@ -34,6 +34,19 @@ fn backlog_size() -> u64 {
 enum Event {
     Stop(Stop),
     Snapshot,
+}
+
+/// For how long the machine sleeps in each request of the backlog. Without a sleep, it receives most
+/// often, but only a thread that wakes up can interrupt another on the same core. A longer sleep
+/// makes the backlog last until a snapshot has arrived.
+fn draw_request_micros(event: Event) -> u64 {
+    let choices = match (event, labrt::is_simulated()) {
+        (Event::Stop(_), true) => [20, 100, 500],
+        (Event::Stop(_), false) => [0, 1, 100],
+        (Event::Snapshot, true) => [2000, 5000, 10_000],
+        (Event::Snapshot, false) => [1, 100, 500],
+    };
+    choices[labrt::random_range(0..choices.len())]
 }
 
 /// The RPC of the clients. The reply is `None` if the claim has failed, and may take effect or not.
@@ -160,7 +173,7 @@ fn try_to_provoke(event: Event) -> bool {
         if let Event::Snapshot = event {
             servers.leave_behind(index);
         }
-        controls.is_slow.store(true, SeqCst);
+        controls.request_micros.store(draw_request_micros(event), SeqCst);
         has_backlog
     });
     drop(server);
@@ -174,7 +187,7 @@ fn try_to_provoke(event: Event) -> bool {
         Event::Snapshot => install_snapshot(&servers, index),
     }
     let executed = controls.executed.load(SeqCst) as u64;
-    controls.is_slow.store(false, SeqCst);
+    controls.request_micros.store(0, SeqCst);
 
     servers.commit();
     servers.witness.await_answers();

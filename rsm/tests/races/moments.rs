@@ -29,38 +29,54 @@ fn a_snapshot_on_demand_includes_the_next_request() {
     in_fine_mode!(10, demand_snapshots_between_requests);
 }
 
-/// The callbacks of reads and of clients' requests find their callers through the server, which
-/// may be gone by the time that they run.
-fn drop_a_server_whose_callers_wait(stop: Stop) {
+/// One round of messages confirms many reads, and the server is dropped after the first answer.
+fn drop_a_server_between_two_reads() {
     let servers = Servers::start(3, None);
     let leader = servers.commit();
 
-    let server = servers.get(leader);
-    for _ in 0..10 {
+    let (sender, answers) = channel::unbounded();
+    for _ in 0..50 {
+        let sender = sender.clone();
         let witness = Arc::clone(&servers.witness);
         let id = witness.begin_call("read");
-        server.read_then(WAIT_LIMIT, |_| (), move |_| witness.end_call(id));
+        servers.get(leader).read_then(
+            WAIT_LIMIT,
+            |_| (),
+            move |_| {
+                witness.end_call(id);
+                sender.send(()).unwrap();
+            },
+        );
     }
-    for _ in 0..3 {
-        let witness = Arc::clone(&servers.witness);
-        let id = witness.begin_call("request of a client");
-        server.submit_for_client(servers.probe(), move |_| witness.end_call(id));
-    }
-    drop(server);
 
-    sleep(random_range(Duration::ZERO..=Duration::from_micros(500)));
-    servers.restart(leader, stop);
+    // The first read has a round of its own.
+    assert_eq!(answers.iter().take(2).count(), 2);
+    servers.restart(leader, Stop::Drop);
     servers.finish();
 }
 
 #[test]
-fn the_callers_of_a_dropped_server_are_answered() {
-    in_fine_mode!(100, || drop_a_server_whose_callers_wait(Stop::Drop));
+fn the_reads_of_a_dropped_server_are_answered() {
+    in_fine_mode!(30, drop_a_server_between_two_reads);
+}
+
+/// Admission control finds its callers through the server, which may be gone before they are told.
+fn drop_a_server_that_was_killed_under_its_lock() {
+    let servers = Servers::start(3, None);
+    let leader = servers.commit();
+    for _ in 0..3 {
+        let witness = Arc::clone(&servers.witness);
+        let id = witness.begin_call("request of a client");
+        servers.get(leader).submit_for_client(servers.probe(), move |_| witness.end_call(id));
+    }
+
+    servers.restart(leader, Stop::KillUnderLock);
+    servers.finish();
 }
 
 #[test]
-fn the_callers_of_a_server_that_is_killed_under_its_lock_and_dropped_are_answered() {
-    in_fine_mode!(30, || drop_a_server_whose_callers_wait(Stop::KillUnderLock));
+fn the_clients_of_a_server_that_is_killed_under_its_lock_and_dropped_are_answered() {
+    in_fine_mode!(30, drop_a_server_that_was_killed_under_its_lock);
 }
 
 /// A confirmed read and a snapshot both wait for the machine of a deposed leader.

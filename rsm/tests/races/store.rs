@@ -2,19 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use rsm::{RestoreError, Snapshot, StateMachine};
 use serde::{Deserialize, Serialize};
 
 use crate::witness::{CallId, Witness};
-
-/// The time that a slow machine takes for a request, which makes a backlog last for a few tenths of a
-/// second. The machine sleeps, so that its thread interrupts the others even on a single core.
-fn slow_request_time() -> Duration {
-    Duration::from_micros(if labrt::is_simulated() { 5000 } else { 100 })
-}
 
 /// Takes a key, unless another request has taken it.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -33,7 +27,8 @@ pub struct Outcome {
 /// What a test can change and see without the machine's lock.
 #[derive(Default)]
 pub struct Controls {
-    pub is_slow: AtomicBool,
+    /// For how many microseconds the machine sleeps in each request.
+    pub request_micros: AtomicU64,
     pub fails_to_restore: AtomicBool,
     pub saves_copies: AtomicBool,
     /// The number of requests that the machine has executed itself.
@@ -68,8 +63,9 @@ impl StateMachine for Store {
         self.count += 1;
 
         self.controls.executed.fetch_add(1, SeqCst);
-        if self.controls.is_slow.load(SeqCst) {
-            labrt::sleep(slow_request_time());
+        let micros = self.controls.request_micros.load(SeqCst);
+        if micros > 0 {
+            labrt::sleep(Duration::from_micros(micros));
         }
 
         let winner = *self.winners.entry(claim.key).or_insert(claim.id);
