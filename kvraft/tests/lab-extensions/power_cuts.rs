@@ -85,6 +85,17 @@ impl SingleServer {
         SavedIn { log: disk.log > disk_before.log, snapshot: disk.snapshot > disk_before.snapshot }
     }
 
+    /// Waits until the snapshot includes the whole log.
+    pub fn await_snapshot(&self) {
+        let raft = self.replicas.raft(SERVER);
+        loop {
+            labrt::sleep(Duration::from_millis(10));
+            if raft.inspect(|node| node.base() == node.last()) {
+                return;
+            }
+        }
+    }
+
     /// Restarts the server, and submits the write until the server leads again and accepts it.
     pub fn restart_and_retry(&self, write: &Request) {
         const RETRY_INTERVAL: Duration = Duration::from_millis(20);

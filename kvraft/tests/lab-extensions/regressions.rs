@@ -328,7 +328,7 @@ fn a_crash_between_snapshot_and_trimmed_log_repeats_nothing() {
 fn check_append_across_crash(server: &SingleServer, clerk: &TestClerk, round: usize) -> SavedIn {
     const SESSION: u64 = 1;
 
-    labrt::sleep(Duration::from_millis(10)); // until the previous round's snapshot is saved
+    server.await_snapshot(); // or its growth would be taken for that of this round
     let disk_before = server.disk_sizes();
     let writes_before = server.count_writes();
 

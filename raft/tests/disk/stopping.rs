@@ -171,6 +171,7 @@ fn a_successor_keeps_what_was_committed_while_it_started() {
 fn a_successor_keeps_a_vote_that_was_granted_while_it_started() {
     simulate(ANY_SEED, || {
         let disk = Persister::new();
+        disk.declare_new().unwrap();
         let old = Follower::start(&disk);
         old.append(T1, LogPosition::ZERO, &[T1]);
         sleep(A_WHILE); // it refuses votes while it hears from a leader

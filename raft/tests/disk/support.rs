@@ -25,7 +25,9 @@ pub const T4: Term = Term::new(4);
 
 /// Runs `test` in a simulation with this seed, and returns its result. Panics if the run fails.
 pub fn simulate<T: Send + 'static>(seed: u64, test: impl FnOnce() -> T + Send + 'static) -> T {
-    let run = sim::run(Config::new(seed), test);
+    let mut config = Config::new(seed);
+    config.fine = runner::fine_folders_from_env();
+    let run = sim::run(config, test);
     run.result.unwrap_or_else(|failure| panic!("seed {seed}: {failure}"))
 }
 

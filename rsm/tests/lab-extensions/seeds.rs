@@ -9,7 +9,9 @@ pub fn for_seeds(count: u64, test: fn(u64)) {
     let count = env_number("RSM_SEEDS").unwrap_or(count);
 
     for seed in first..first + count {
-        if let Err(failure) = sim::run(sim::Config::new(seed), move || test(seed)).result {
+        let mut config = sim::Config::new(seed);
+        config.fine = runner::fine_folders_from_env();
+        if let Err(failure) = sim::run(config, move || test(seed)).result {
             panic!("seed {seed}: {failure}");
         }
     }
