@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use labrt::Node;
+use labrt::panics::contain;
 
 use crate::service::{Handler, QuickPath, Replies, is_same_name};
 use crate::{CallError, Caller, Service};
@@ -110,7 +111,7 @@ impl Server {
         }
 
         let run_handler = Arc::clone(&handler.run);
-        let task = move || run_handler(&args, caller);
+        let task = move || _ = run_contained(name, || run_handler(&args, caller));
         match handler.replies {
             // Such a handler rarely blocks, so it can share a small pool of threads with others.
             Replies::ThroughResponder => self.node.spawn_brief(name, task),
@@ -127,8 +128,9 @@ impl Server {
         args: &[u8],
         caller: Box<dyn Caller>,
     ) {
-        if let Some(remaining_work) = self.node.enter(|| quick(args, caller)) {
-            self.node.spawn_brief(name, remaining_work);
+        let remaining_work = self.node.enter(|| run_contained(name, || quick(args, caller)));
+        if let Some(work) = remaining_work.flatten() {
+            self.node.spawn_brief(name, move || _ = run_contained(name, work));
         }
     }
 
@@ -148,4 +150,10 @@ impl Server {
             }
         }
     }
+}
+
+/// Runs the handler of `method`. If it panics on threads, its caller gets no reply.
+#[inline]
+fn run_contained<R>(method: &str, handler: impl FnOnce() -> R) -> Option<R> {
+    contain(&format_args!("the handler of the RPC `{method}`"), handler).ok()
 }

@@ -99,6 +99,8 @@ pub mod mark;
 pub mod net;
 mod node;
 pub mod oneshot;
+#[doc(hidden)] // for the libraries that run a user's code
+pub mod panics;
 mod record;
 mod rng;
 pub mod sim;

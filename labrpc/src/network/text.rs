@@ -12,7 +12,7 @@ use std::fmt::{self, Write as _};
 use serde::de::DeserializeOwned;
 use serde::{Serialize, ser};
 
-use crate::MESSAGE_LIMIT;
+use crate::{MESSAGE_LIMIT, user_codec};
 
 /// How many elements of a list or a map are shown.
 const MAX_ELEMENTS: usize = 3;
@@ -38,12 +38,15 @@ pub(crate) type Describe = fn(&[u8]) -> Option<String>;
 
 /// The [`Describe`] for messages of the type `T`.
 pub(crate) fn describe<T: Serialize + DeserializeOwned + 'static>(bytes: &[u8]) -> Option<String> {
-    let value: T = labgob::decode_with_limit(bytes, MESSAGE_LIMIT).ok()?;
-    let mut serializer = BriefSerializer { output: String::new() };
-    if value.serialize(&mut serializer).is_err() {
-        serializer.output.push('…');
-    }
-    Some(serializer.output)
+    let decode_and_format = || {
+        let value: T = labgob::decode_with_limit(bytes, MESSAGE_LIMIT)?;
+        let mut serializer = BriefSerializer { output: String::new() };
+        if value.serialize(&mut serializer).is_err() {
+            serializer.output.push('…');
+        }
+        Ok(serializer.output)
+    };
+    user_codec::decode(decode_and_format).ok()
 }
 
 /// A serializer that stops, by returning an error, once its output is long enough.

@@ -144,7 +144,7 @@ pub(super) fn take_panic(payload: &(dyn Any + Send)) -> Observation {
 }
 
 /// Drops a panic's payload. Its destructor is user code and may panic, too.
-pub(super) fn drop_payload(payload: Box<dyn Any + Send>) {
+pub(crate) fn drop_payload(payload: Box<dyn Any + Send>) {
     if let Err(second_payload) = panic::catch_unwind(AssertUnwindSafe(move || drop(payload))) {
         std::mem::forget(second_payload);
     }

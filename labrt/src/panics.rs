@@ -1,0 +1,49 @@
+//! Keeps a panic in a user's code from ending a task that others need.
+//!
+//! The libraries run callbacks, destructors and serde's traits on their own tasks. On threads, a
+//! panic there would silently end that task, such as Raft's ticker, in a server that otherwise goes
+//! on. In a simulation, every panic fails the run instead, so nothing is caught there.
+
+use std::fmt::Display;
+use std::panic::{self, AssertUnwindSafe};
+
+use crate::sim;
+
+/// Runs code that serves a single call. On threads, a panic is logged as one of `origin`, such as
+/// "the callback of a read", and its message is returned.
+///
+/// # Errors
+/// The message of the panic.
+pub fn contain<R>(origin: &dyn Display, body: impl FnOnce() -> R) -> Result<R, String> {
+    if catches_nothing() {
+        return Ok(body());
+    }
+
+    // Only this closure is compiled for each caller.
+    let mut body = Some(body);
+    let mut result = None;
+    catch(origin, &mut || result = body.take().map(|body| body()))?;
+    Ok(result.expect("the body has returned"))
+}
+
+/// Drops a user's value that belongs to a single call, such as a reply for which nobody waits.
+pub fn discard<T>(value: T) {
+    if std::mem::needs_drop::<T>() {
+        let _ = contain(&"the destructor of a request, a query or a reply", || drop(value));
+    }
+}
+
+// Not inlined, for the sake of callers that are compiled without optimisation.
+#[inline(never)]
+fn catches_nothing() -> bool {
+    crate::is_simulated()
+}
+
+fn catch(origin: &dyn Display, body: &mut dyn FnMut()) -> Result<(), String> {
+    let Err(payload) = panic::catch_unwind(AssertUnwindSafe(body)) else { return Ok(()) };
+    let message = sim::panic_text(&*payload).unwrap_or_else(|| "no message".to_owned());
+    sim::drop_payload(payload);
+
+    log::error!(target: "panic", "{origin} has panicked, which affects only its own call: {message}");
+    Err(message)
+}
