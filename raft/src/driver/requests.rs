@@ -81,7 +81,7 @@ fn answer(shared: &Arc<Shared>, state: &mut State, request: Request) -> Option<A
     }
 
     // A write to a full disk would block, and hold up every vote and heartbeat reply behind it.
-    if let Some(space) = disk_space_for(shared, state, &request) {
+    if let Some(space) = shared.stop_on_panic(|| disk_space_for(shared, state, &request)) {
         record_disk_space(state, space);
         if space == DiskSpace::Lacking {
             return None;

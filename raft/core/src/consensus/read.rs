@@ -87,6 +87,10 @@ pub enum ReadError {
     /// This server was killed. Ask another server.
     #[error("this server was shut down: ask another one")]
     ShutDown,
+    /// The service's own function for the read has panicked. Only rsm returns this.
+    #[doc(hidden)]
+    #[error("the read has panicked: see the server's log")]
+    Panicked,
 }
 
 /// The reads of a leader. Only meaningful within its term.
