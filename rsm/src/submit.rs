@@ -38,7 +38,7 @@ impl<M: StateMachine> Rsm<M> {
     /// * [`SubmitError::ShutDown`]: the server was killed.
     /// * [`SubmitError::Overloaded`], [`SubmitError::Transferring`]: nothing has changed.
     /// * [`SubmitError::Encode`], [`SubmitError::TooLarge`]: the request cannot be written to the
-    ///   log.
+    ///   log, or could not be read from it.
     #[track_caller]
     pub fn submit(&self, request: M::Request) -> Result<M::Reply, SubmitError> {
         self.propose_and_wait(None, request).map_err(|failure| failure.error)
@@ -76,7 +76,9 @@ impl<M: StateMachine> Rsm<M> {
         request: M::Request,
         then: impl FnOnce(Result<M::Reply, SubmitError>) + Send + 'static,
     ) {
-        self.propose(timeout, request, |outcome| then(outcome.map_err(|failure| failure.error)));
+        let then =
+            |outcome: Result<_, SubmitFailure>| then(outcome.map_err(|failure| failure.error));
+        self.try_submit_then(timeout, request, then);
     }
 
     /// [`submit`](Rsm::submit) with an optional timeout, for a caller who must know whether a
@@ -101,8 +103,13 @@ impl<M: StateMachine> Rsm<M> {
         request: M::Request,
         then: impl FnOnce(Result<M::Reply, SubmitFailure>) + Send + 'static,
     ) {
-        self.propose(timeout, request, then);
+        self.propose(timeout, request, contained(then));
     }
+}
+
+/// Wraps the callback of a request. It runs on a task that others need, which a panic must not end.
+pub(crate) fn contained<T>(then: impl FnOnce(T) + Send) -> impl FnOnce(T) + Send {
+    move |outcome| _ = hooks::contain(&"the callback of a request", || then(outcome))
 }
 
 /// The steps of a proposal, which all of the methods above share.
@@ -139,7 +146,7 @@ impl<M: StateMachine> Rsm<M> {
 
         let id = shared.ids.next();
         let operation = Operation { id, request };
-        match operation.encode() {
+        match hooks::encode(&operation) {
             Ok(command) => self.propose_encoded(id, timeout, command, then),
             Err(error) => then(Err(SubmitFailure::refused(error.into()))),
         }
@@ -157,6 +164,10 @@ impl<M: StateMachine> Rsm<M> {
         let shared = &self.shared;
         if command.len() > MAX_REQUEST_BYTES {
             let error = SubmitError::TooLarge { bytes: command.len(), limit: MAX_REQUEST_BYTES };
+            return then(Err(SubmitFailure::refused(error)));
+        }
+
+        if let Err(error) = hooks::check_command(shared, &command) {
             return then(Err(SubmitFailure::refused(error)));
         }
 

@@ -23,6 +23,7 @@ use super::{Ask, HOLD_TIME, Queries, QueryReply, Wait};
 use crate::Rsm;
 use crate::exactly_once::handlers::Hosts;
 use crate::exactly_once::{Answer, ExactlyOnce};
+use crate::hooks::discard;
 use crate::sessions::SessionId;
 
 /// How long a woken client has to send its request before another one is woken instead.
@@ -111,6 +112,7 @@ impl<M: Queries> Released<M> {
         for Queued { waiter, .. } in self.waiters {
             waiter.caller.respond(&self.answer);
         }
+        discard(self.answer);
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::cell::Cell;
 
-use crate::reader::guarded;
+use crate::hooks::contain;
 
 thread_local! {
     static IS_IN_QUERY: Cell<bool> = const { Cell::new(false) };
@@ -24,11 +24,7 @@ pub(super) fn run_query<R>(query: impl FnOnce() -> R) -> Result<R, String> {
     }
 
     IS_IN_QUERY.set(true);
-    let outcome = guarded(query);
+    let outcome = contain(&"a query", query);
     IS_IN_QUERY.set(false);
-
-    if let Err(problem) = &outcome {
-        log::error!(target: "rsm", "rejecting a query because {problem}");
-    }
-    outcome
+    outcome.map_err(|message| format!("the query panicked: {message}"))
 }

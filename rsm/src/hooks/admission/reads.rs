@@ -1,5 +1,5 @@
 //! Admission control for reads without a log entry. Unlike a request in the log, a read can still
-//! be refused when its turn comes, so there is no limit on how many may wait.
+//! be refused when its turn comes, so only [their queue](crate::hooks::read_queue) has a limit.
 //!
 //! Reads and writes take turns on one machine, so a flood of reads could stop the writes. A read is
 //! therefore refused once it has waited behind other reads for a third of the server's timeout.
@@ -12,6 +12,7 @@ use std::time::Duration;
 use labrpc::{Method, Responder};
 
 use super::meter::Meter;
+use crate::hooks::run_read;
 use crate::shared::Shared;
 use crate::{Rsm, StateMachine};
 
@@ -100,13 +101,16 @@ impl<M: StateMachine> Rsm<M> {
     }
 }
 
-/// Waits for the machine, and responds with what `read` finds. A stopped server does not reply.
+/// Waits for the machine, and responds with what `read` finds. A server that has stopped, or
+/// that has too many waiting reads, does not reply.
 fn respond_from_machine<M: StateMachine, G: Method>(
-    shared: &Shared<M>,
+    shared: &Arc<Shared<M>>,
     read: fn(&M) -> G::Reply,
     caller: Responder<G>,
 ) {
-    if let Ok(reply) = shared.read_machine(read) {
-        caller.respond(&reply);
-    }
+    run_read(shared, move |server| {
+        if let Some(Ok(reply)) = server.map(|shared| shared.read_machine(read)) {
+            caller.respond(&reply);
+        }
+    });
 }

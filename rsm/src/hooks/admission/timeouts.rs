@@ -17,6 +17,7 @@ use labrt::Instant;
 use raft::Index;
 
 use super::{Queued, State};
+use crate::hooks::discard;
 use crate::marks::Mark;
 use crate::pending::Then;
 use crate::shared::{REQUEST_TIMEOUT, Shared};
@@ -75,6 +76,7 @@ impl<M: StateMachine> Rsm<M> {
         }
         for queued in refused {
             (queued.then)(Err(refusal.clone()));
+            discard(queued.submit);
         }
     }
 }
