@@ -6,6 +6,7 @@
 
 mod machine;
 mod metrics;
+mod stuck;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,9 +71,10 @@ impl Group {
 
     /// Finishes a readiness check once the leader has answered. A server is ready if it could stand
     /// in for a server that is stopped: it votes, it has its files, free disk space and a valid
-    /// certificate, it catches up within a second (on its disk too), its machine executes those
-    /// entries within two [timeouts](rsm::Rsm::set_timeout), and it reaches enough voters to elect
-    /// the next leader. `has_caught_up` compares it with the leader's answer. Does not block.
+    /// certificate, it catches up within a second (on its disk too), its machine is not stuck and
+    /// executes those entries within two [timeouts](rsm::Rsm::set_timeout), and it reaches enough
+    /// voters to elect the next leader. `has_caught_up` compares it with the leader's answer. Does
+    /// not block.
     pub fn await_ready(
         self: &Arc<Group>,
         raft: &Raft,
@@ -85,8 +87,17 @@ impl Group {
         check.await_catch_up(progress, deadline);
     }
 
+    /// Fails if one request, query or snapshot has held the machine for 10 s. A program whose check
+    /// of readiness begins with a read calls this first, because that read would wait.
+    #[doc(hidden)] // for kvd
+    pub fn check_not_stuck(&self) -> Result<(), &'static str> {
+        let is_stuck = self.machine.get().is_some_and(MachineProgress::is_stuck);
+        if is_stuck { Err("the state machine is stuck: see the log") } else { Ok(()) }
+    }
+
     /// Checks the conditions for which a short wait would not help.
-    fn check_can_vote(&self, raft: &Raft) -> Result<(), &'static str> {
+    fn check_can_stand_in(&self, raft: &Raft) -> Result<(), &'static str> {
+        self.check_not_stuck()?;
         let votes = self.peers().iter().any(|peer| peer.id == self.id && peer.role == Role::Voter);
         if self.is_refilling(raft) {
             Err("this server started with an empty disk and is recovering from the leader")
@@ -144,7 +155,7 @@ struct ReadinessCheck {
 impl ReadinessCheck {
     /// The first step, which repeats itself until the server has caught up or the `deadline` comes.
     fn await_catch_up(self, mut progress: Progress, deadline: Instant) {
-        if let Err(reason) = self.group.check_can_vote(&self.raft) {
+        if let Err(reason) = self.group.check_can_stand_in(&self.raft) {
             self.finish(Err(reason));
         } else if progress.poll(&self.raft) {
             let commit = self.raft.inspect(|node| node.commit());

@@ -9,12 +9,15 @@ use std::time::Duration;
 
 use raft::Index;
 
+use super::stuck::StuckWatch;
 use crate::host::Running;
 
 /// A [`Running`] without its type.
 pub(crate) trait Executing: Send + Sync {
     fn executed_index(&self) -> Index;
     fn longest_backlog(&self) -> Duration;
+    fn machine_activity(&self) -> Option<(u64, &'static str)>;
+    fn is_stopped(&self) -> bool;
 }
 
 impl<R: Running> Executing for R {
@@ -25,6 +28,14 @@ impl<R: Running> Executing for R {
     fn longest_backlog(&self) -> Duration {
         self.rsm().longest_backlog()
     }
+
+    fn machine_activity(&self) -> Option<(u64, &'static str)> {
+        self.rsm().machine_activity()
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.rsm().raft().state().is_stopped()
+    }
 }
 
 /// Follows the machine of one server. One that is gone counts as having executed nothing.
@@ -34,6 +45,7 @@ pub(crate) struct MachineProgress {
     /// The last index for which a check has waited in vain. Until the machine gets there, checks
     /// fail immediately, so that they do not pile up during a long replay.
     overdue: AtomicU64,
+    stuck_watch: StuckWatch,
 }
 
 /// Whether the machine has executed an entry.
@@ -45,7 +57,12 @@ pub(super) enum Execution {
 
 impl MachineProgress {
     pub(crate) fn new(server: Weak<dyn Executing>) -> MachineProgress {
-        MachineProgress { server, overdue: AtomicU64::new(0) }
+        let stuck_watch = StuckWatch::start(server.clone());
+        MachineProgress { server, overdue: AtomicU64::new(0), stuck_watch }
+    }
+
+    pub(super) fn is_stuck(&self) -> bool {
+        self.server.upgrade().is_some_and(|server| self.stuck_watch.is_stuck(&*server))
     }
 
     pub(super) fn executed_index(&self) -> Index {
