@@ -12,6 +12,7 @@ mod restarts_under_load;
 mod same_disk;
 #[path = "../../../rsm/tests/lab-extensions/same_disk_service.rs"]
 mod same_disk_service;
+mod stopped;
 #[path = "../../../kvraft/tests/lab-extensions/versioned_writer.rs"]
 mod versioned_writer;
 
