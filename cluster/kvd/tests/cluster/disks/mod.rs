@@ -1,7 +1,9 @@
 //! Slow, full and replaced disks under real server processes.
 //!
-//! The tests of full disks are in [`full`]. Servers are numbered from 0.
+//! The tests of full disks are in [`full`], and that of a failing one is in [`failing`]. Servers
+//! are numbered from 0.
 
+mod failing;
 mod full;
 
 use std::path::Path;
