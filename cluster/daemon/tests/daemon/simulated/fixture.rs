@@ -26,8 +26,8 @@ use labrt::{Node, channel, sim};
 use rsm::exactly_once::{CallError, Clerk};
 
 pub use service::{
-    PLAIN, PlainSum, Program, RESTORE_BONUS, SLOW, SLOW_REQUEST_TIME, Sum, TIMED, TIMED_AS_PLAIN,
-    TimedSum, arguments,
+    PLAIN, PlainSum, Program, RESTORE_BONUS, SLOW, SLOW_REQUEST_TIME, STUCK, STUCK_REQUEST_TIME,
+    Sum, TIMED, TIMED_AS_PLAIN, TimedSum, arguments,
 };
 
 /// The members of most clusters.

@@ -12,10 +12,11 @@ use labrt::sim;
 use labrt::sim::Stalls;
 
 use super::fixture::{
-    ALL, Cluster, PLAIN, PlainSum, Program, SLOW, SLOW_REQUEST_TIME, TIMED, arguments, connect,
-    http_get, ip, member_list, metric, next_server, simulate, simulate_once, wait_for_page,
-    wait_until_ready,
+    ALL, Cluster, PLAIN, PlainSum, Program, SLOW, SLOW_REQUEST_TIME, STUCK, STUCK_REQUEST_TIME,
+    TIMED, arguments, connect, http_get, ip, member_list, metric, next_server, simulate,
+    simulate_once, wait_for_page, wait_until_ready,
 };
+use super::warnings::{assert_no_warning, assert_warned, capture_warnings};
 
 #[test]
 fn a_new_server_is_alive_while_it_joins_and_ready_once_it_votes() {
@@ -189,9 +190,51 @@ fn overloaded_servers_stay_ready_while_a_member_is_added() {
 
             cluster.serve(4, &format!("--join {}", member_list(ALL)));
             cluster.run("member", ALL, &format!("add {}", member_list(&[4])));
+            ALL.iter().copied().for_each(assert_ready);
+
+            // The change has waited for the backlog, which needs a moment to build up again.
+            labrt::sleep(SLOW_REQUEST_TIME);
             assert_busy_and_ready();
         });
     }
+}
+
+#[test]
+fn a_stuck_machine_is_named_and_its_server_is_alive_but_not_ready() {
+    simulate_once(PLAIN, |cluster| {
+        cluster.start(ALL);
+        let leader = cluster.leader();
+        capture_warnings("state machine");
+        let call = labrt::spawn(|| connect(ALL).call((1, STUCK.to_owned())));
+
+        labrt::sleep(Duration::from_millis(9500));
+        assert_no_warning();
+        labrt::sleep(Duration::from_millis(1500));
+        assert_warned("busy for 10 s with a request");
+        for &id in ALL {
+            assert!(http_get(id, "/readyz").contains("the state machine is stuck"));
+            assert!(http_get(id, "/livez").contains("200 OK"));
+        }
+        assert_eq!(metric(leader, "sum_is_leader"), 1);
+
+        labrt::sleep(STUCK_REQUEST_TIME / 2);
+        assert_eq!(call.join().unwrap(), Ok(1));
+        ALL.iter().copied().for_each(assert_ready);
+        assert_no_warning();
+    });
+}
+
+#[test]
+fn a_machine_that_is_never_idle_is_not_stuck() {
+    simulate_once(PLAIN, |cluster| {
+        cluster.start(ALL);
+        capture_warnings("state machine");
+        overload();
+
+        labrt::sleep(STUCK_REQUEST_TIME);
+        assert_busy_and_ready();
+        assert_no_warning();
+    });
 }
 
 /// Starts clients that together always ask for 8 s of work, once the leader knows what it costs.
