@@ -12,6 +12,7 @@ use labrt::Node;
 use labrt::panics::contain;
 
 use crate::service::{Handler, QuickPath, Replies, is_same_name};
+use crate::transport::caller::ContainedCaller;
 use crate::{CallError, Caller, Service};
 
 /// A set of [`Service`]s that runs on one node. Register it with
@@ -66,6 +67,10 @@ impl Server {
     /// node and replies to `caller`. If the service or method is unknown, `caller` gets an error
     /// that lists the known ones.
     pub fn serve(&self, service: &str, method: &str, args: Vec<u8>, caller: Box<dyn Caller>) {
+        self.serve_in_task(service, method, args, ContainedCaller::wrap(caller));
+    }
+
+    fn serve_in_task(&self, service: &str, method: &str, args: Vec<u8>, caller: Box<dyn Caller>) {
         self.count_request();
         match self.handler(service, method) {
             Ok((name, handler)) => self.run(name, handler, args, caller),
@@ -89,7 +94,7 @@ impl Server {
                 self.count_request();
                 self.run_quick_path(name, quick, &args, caller);
             }
-            _ => self.serve(service, method, args, caller),
+            _ => self.serve_in_task(service, method, args, caller),
         }
     }
 

@@ -1,6 +1,8 @@
 //! The way back from a server to a client, as a transport provides it. Handlers do not see it: they
 //! reply through a [`Responder`](crate::Responder).
 
+use labrt::panics::contain;
+
 use crate::CallError;
 
 /// A server's promise that a request had no effect and never will, with the reason.
@@ -50,4 +52,55 @@ pub trait Caller: Send {
     /// Sends the encoded reply, or the error, to the client. It runs inside a handler, so it must
     /// not block.
     fn answer(self: Box<Self>, outcome: Result<Vec<u8>, CallError>);
+}
+
+/// The caller of a user's transport. Services use it on tasks that other calls need, so a panic in
+/// it must cost only its own call. It is `None` only while it answers or is dropped.
+pub(crate) struct ContainedCaller(Option<Box<dyn Caller>>);
+
+const CALLER: &str = "the `Caller` of a transport";
+
+impl ContainedCaller {
+    pub(crate) fn wrap(caller: Box<dyn Caller>) -> Box<dyn Caller> {
+        Box::new(ContainedCaller(Some(caller)))
+    }
+
+    /// A panic counts as a no.
+    fn ask(&self, question: impl FnOnce(&dyn Caller) -> bool) -> bool {
+        contain(&CALLER, || self.0.as_deref().is_some_and(question)) == Ok(true)
+    }
+}
+
+impl Caller for ContainedCaller {
+    fn is_awaited(&self) -> bool {
+        self.ask(|caller| caller.is_awaited())
+    }
+
+    fn is_connected(&self) -> bool {
+        self.ask(|caller| caller.is_connected())
+    }
+
+    fn may_be_early_build(&self) -> bool {
+        self.ask(|caller| caller.may_be_early_build())
+    }
+
+    fn set_refusal(&mut self, refusal: Refusal) {
+        if let Some(caller) = &mut self.0 {
+            let _ = contain(&CALLER, || caller.set_refusal(refusal));
+        }
+    }
+
+    fn answer(mut self: Box<Self>, outcome: Result<Vec<u8>, CallError>) {
+        if let Some(caller) = self.0.take() {
+            let _ = contain(&CALLER, || caller.answer(outcome));
+        }
+    }
+}
+
+impl Drop for ContainedCaller {
+    fn drop(&mut self) {
+        if let Some(caller) = self.0.take() {
+            let _ = contain(&CALLER, || drop(caller));
+        }
+    }
 }

@@ -62,6 +62,51 @@ impl Caller for Nobody {
     }
 }
 
+/// A caller of a user's transport, which panics in the method with which its trap begins.
+struct FragileCaller(Trap);
+
+impl Caller for FragileCaller {
+    fn answer(self: Box<Self>, _: Result<Vec<u8>, CallError>) {
+        self.0.spring_at("answer");
+    }
+
+    fn is_awaited(&self) -> bool {
+        self.0.spring_at("is_awaited");
+        true
+    }
+
+    fn may_be_early_build(&self) -> bool {
+        self.0.spring_at("may_be_early_build");
+        false
+    }
+
+    fn set_refusal(&mut self, _: labrpc::Refusal) {
+        self.0.spring_at("set_refusal");
+    }
+}
+
+#[test]
+fn the_caller_of_a_transport_may_panic_on_the_task_that_replies() {
+    new_group(0);
+    let (sender, responders) = mpsc::channel();
+    let hand_over = move |_, responder: Responder<Echo>| sender.send(responder).unwrap();
+    let server = Server::new().add(Service::new("Test").deferred_method::<Echo>(hand_over));
+    let responder_for = |trap: &str| {
+        let encoded = labgob::encode(&arguments("", "")).unwrap();
+        server.serve("Test", "Echo", encoded, Box::new(FragileCaller(Trap::new(trap))));
+        responders.recv_timeout(TIMEOUT).unwrap()
+    };
+
+    for trap in ["answer", "is_awaited", "may_be_early_build", "set_refusal"] {
+        let responder = responder_for(trap);
+        assert_eq!(responder.is_awaited(), trap != "is_awaited");
+        responder.refusing(Some(labrpc::Refusal::Busy)).respond(&Trap::default());
+        assert_logged(&["the `Caller` of a transport", trap]);
+    }
+    drop(responder_for("Drop of a caller"));
+    assert_logged(&["the `Caller` of a transport", "Drop of a caller"]);
+}
+
 /// The TCP transport runs a quick handler on the thread that reads a connection.
 #[test]
 fn a_quick_handler_that_panics_spares_the_thread_of_its_connection() {
