@@ -41,6 +41,35 @@ fn a_panic_in_a_transport_stops_the_server() {
     assert_stops(&start_with(host, Options { peers, ..options(host) }, Fragile::default()), &[]);
 }
 
+/// Passes calls on, except the question before an upgrade, which comes from rsm and not from Raft.
+struct PanicsAtUpgrade(ClientEnd);
+
+impl Transport for PanicsAtUpgrade {
+    fn send(&self, request: labrpc::Request, answer: Answer) {
+        assert!(request.method != "CanExecute", "transport of an upgrade");
+        self.0.forward(request, answer);
+    }
+}
+
+#[test]
+fn a_panic_in_the_transport_of_an_upgrade_stops_the_server() {
+    let group = new_group(2);
+    let start_on = |host: &labrpc::Host| {
+        let wrap = |peer| ClientEnd::new(Arc::new(PanicsAtUpgrade(peer)));
+        let peers = host.peers().into_iter().map(wrap).collect();
+        start_with(host, Options { peers, ..options(host) }, Fragile::<1>::default())
+    };
+    let servers: Vec<_> = group.hosts().iter().map(start_on).collect();
+
+    wait_until("the leader stops", || {
+        servers.iter().any(|server| {
+            let _ = server.submit(Request::default());
+            server.raft().state().is_stopped()
+        })
+    });
+    assert_logged(&["a failed announcement", "transport of an upgrade"]);
+}
+
 /// A medium that keeps nothing, and panics in the method with which its trap begins. A start
 /// calls it on the program's own thread, so the trap is set afterwards.
 struct FragileMedium(Arc<OnceLock<Trap>>);
