@@ -1,8 +1,9 @@
-//! Limits the number of tasks that wait for the machine in order to read it.
+//! Limits the reads that wait for the machine, and the tasks that they occupy.
 //!
-//! A read normally runs on the task that has confirmed it. On threads, a task that waits occupies a
-//! thread, so a machine that is stuck would collect a new one with every query. Beyond
-//! [`MAX_READING_TASKS`], reads therefore wait in a queue, which one further task works through.
+//! A read normally runs on the task that has confirmed it, or that has executed the entry which it
+//! needs. On threads, a task that waits occupies a thread, so a machine that is stuck would collect
+//! a new one with every query. Beyond [`MAX_READING_TASKS`], reads therefore wait in a queue, which
+//! one further task works through.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use labrt::Mutex;
 use labrt::fine::AtomicUsize;
+use raft::{Index, ReadError};
 
 use crate::StateMachine;
 use crate::shared::Shared;
@@ -17,13 +19,14 @@ use crate::shared::Shared;
 /// The most tasks that run reads of one server, or wait to do so, apart from that of the queue.
 const MAX_READING_TASKS: usize = 32;
 
-/// The most reads that wait in the queue. Further ones are refused.
-const MAX_QUEUED: usize = 100_000;
+/// The most reads that wait without a task, for an entry or in the queue. Further ones are refused.
+const MAX_WAITING: usize = 100_000;
 
-/// Locks the machine, reads it and answers the caller. With `None`, it refuses the caller instead.
-type Read<M> = Box<dyn FnOnce(Option<&Shared<M>>) + Send>;
+/// Locks the machine, reads it and answers the caller.
+type Read<M> = Box<dyn FnOnce(&Shared<M>) + Send>;
 
 pub(super) struct ReadQueue<M: StateMachine> {
+    waiting_reads: AtomicUsize,
     reading_tasks: AtomicUsize,
     queue: Mutex<Queue<M>>,
 }
@@ -35,32 +38,58 @@ struct Queue<M: StateMachine> {
 
 impl<M: StateMachine> ReadQueue<M> {
     pub(super) fn new() -> ReadQueue<M> {
-        let queue = Queue { reads: VecDeque::new(), has_task: false };
-        ReadQueue { reading_tasks: AtomicUsize::new(0), queue: Mutex::new(queue) }
+        ReadQueue {
+            waiting_reads: AtomicUsize::new(0),
+            reading_tasks: AtomicUsize::new(0),
+            queue: Mutex::new(Queue { reads: VecDeque::new(), has_task: false }),
+        }
     }
 }
 
-/// Calls `read`, which waits for the machine, with the server. If many tasks do that already, it is
-/// called later on another task, or with `None` if it is refused.
+/// Counts a task out again, also if it unwinds.
+struct ReadingTask<'a>(&'a AtomicUsize);
+
+impl Drop for ReadingTask<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Calls `read` with the server once its machine has executed `index`, on a task that may wait for
+/// the machine's lock. It is called with `None` if too many reads are waiting.
 pub(crate) fn run_read<M: StateMachine>(
     shared: &Arc<Shared<M>>,
-    read: impl FnOnce(Option<&Shared<M>>) + Send + 'static,
+    index: Index,
+    read: impl FnOnce(Result<Option<&Shared<M>>, ReadError>) + Send + 'static,
+) {
+    let waiting_reads = &shared.hooks.read_queue.waiting_reads;
+    if waiting_reads.fetch_add(1, Relaxed) >= MAX_WAITING {
+        waiting_reads.fetch_sub(1, Relaxed);
+        return read(Ok(None));
+    }
+
+    let server = Arc::downgrade(shared);
+    shared.when_executed(index, move |executed| match (executed, server.upgrade()) {
+        (Ok(()), Some(shared)) => run_or_enqueue(&shared, move |shared| {
+            shared.hooks.read_queue.waiting_reads.fetch_sub(1, Relaxed);
+            read(Ok(Some(shared)));
+        }),
+        _ => read(Err(ReadError::ShutDown)),
+    });
+}
+
+fn run_or_enqueue<M: StateMachine>(
+    shared: &Arc<Shared<M>>,
+    read: impl FnOnce(&Shared<M>) + Send + 'static,
 ) {
     let reading_tasks = &shared.hooks.read_queue.reading_tasks;
-    if reading_tasks.fetch_add(1, Relaxed) < MAX_READING_TASKS {
-        read(Some(shared));
-    } else {
-        enqueue(shared, Box::new(read));
-    }
-    reading_tasks.fetch_sub(1, Relaxed);
+    let has_room = reading_tasks.fetch_add(1, Relaxed) < MAX_READING_TASKS;
+    let _this_task = ReadingTask(reading_tasks);
+    if has_room { read(shared) } else { enqueue(shared, Box::new(read)) }
 }
 
 fn enqueue<M: StateMachine>(shared: &Arc<Shared<M>>, read: Read<M>) {
     let mut queue = shared.hooks.read_queue.queue.lock();
-    if queue.reads.len() >= MAX_QUEUED {
-        drop(queue);
-        return run_contained(read, None);
-    }
     queue.reads.push_back(read);
     let had_task = std::mem::replace(&mut queue.has_task, true);
     drop(queue);
@@ -79,11 +108,8 @@ fn work_through_queue<M: StateMachine>(shared: &Shared<M>) {
             return;
         };
         drop(queue);
-        run_contained(read, Some(shared));
-    }
-}
 
-/// A read that is skipped drops the user's closure.
-fn run_contained<M: StateMachine>(read: Read<M>, shared: Option<&Shared<M>>) {
-    let _ = super::contain(&"the destructor of a read", || read(shared));
+        // A read that is skipped drops the user's closure.
+        let _ = super::contain(&"the destructor of a read", || read(shared));
+    }
 }

@@ -294,3 +294,18 @@ fn the_destructor_of_a_reply_whose_client_has_timed_out_may_panic() {
     server.set_timeout(TIMEOUT);
     assert_serves(&server);
 }
+
+// ---- the simulator ----
+
+#[test]
+fn a_simulation_fails_at_the_panic_of_a_callback() {
+    let run = labrt::sim::run(labrt::sim::Config::new(1), || {
+        let group = new_group(1);
+        let server = start_alone(&group);
+        server.submit_then(None, Request::default(), |_| panic!("simulated reply"));
+        labrt::sleep(TIMEOUT);
+    });
+
+    let failure = run.result.unwrap_err().to_string();
+    assert!(failure.contains("simulated reply"), "{failure}");
+}

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rsm::{Rsm, StateMachine, SubmitError};
 
-use crate::fragile::{Fragile, Request, commit, start, start_alone};
+use crate::fragile::{Fragile, Request, commit, start, start_all, start_alone};
 use crate::support::{TIMEOUT, assert_logged, new_group, wait_until};
 
 /// Sends requests and asks for snapshots until the server has stopped because of `message`.
@@ -113,6 +113,30 @@ fn the_machine_is_not_released_before_its_server_has_stopped() {
     assert_logged(&["this server stops at entry", "do_op 2"]);
     assert!(server.with_machine(|_| server.raft().state().is_stopped()));
     delayer.join().unwrap();
+}
+
+/// The leader is cut off, so that Raft's read is still unconfirmed when the stop ends it.
+#[test]
+fn a_callback_of_raft_may_look_at_the_machine_that_has_panicked() {
+    wait_until("the leader has a read in progress", || {
+        let group = new_group(2);
+        let servers = start_all(&group);
+        let leader = commit(&servers).clone();
+        let (sender, counts) = mpsc::channel();
+
+        let is_in_progress = leader.with_machine(|_| {
+            let Ok(before) = leader.raft().read_index(TIMEOUT) else { return false };
+            leader.submit_then(None, Request::with_trap("do_op 3"), drop);
+            while leader.raft().read_index(TIMEOUT) == Ok(before) {}
+
+            group.partition(&[0]);
+            let look = move |server: Rsm<Fragile>, _| {
+                let _ = sender.send(server.with_machine(|machine| machine.count));
+            };
+            leader.raft().read_index_then(TIMEOUT, leader.clone(), look).is_ok()
+        });
+        is_in_progress && counts.recv_timeout(TIMEOUT).map(|_| true).expect("it is not deadlocked")
+    });
 }
 
 /// It runs when the last task has ended, so there is nothing left to stop.

@@ -6,7 +6,6 @@
 //! After one expensive read, that rule alone would refuse all the others together, and leave the
 //! machine idle until their clerks retry. So the last few reads may wait for a whole timeout.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use labrpc::{Method, Responder};
@@ -80,15 +79,15 @@ impl<M: StateMachine> Rsm<M> {
         }
 
         // Without a next entry the response would never be sent, so wait for the lock in that case.
-        let next = self.shared.pending.lock().applied.next();
-        if !self.expects_another_entry() {
-            return respond_from_machine(&self.shared, read, caller);
-        }
+        let applied = self.shared.pending.lock().applied;
+        let index = if self.expects_another_entry() { applied.next() } else { applied };
 
-        let weak = Arc::downgrade(&self.shared);
-        self.shared.when_executed(next, move |executed| {
-            if let (Ok(()), Some(shared)) = (executed, weak.upgrade()) {
-                respond_from_machine(&shared, read, caller);
+        // A server that has stopped, or that has too many waiting reads, does not reply.
+        run_read(&self.shared, index, move |turn| {
+            if let Ok(Some(shared)) = turn
+                && let Ok(reply) = shared.read_machine(read)
+            {
+                caller.respond(&reply);
             }
         });
     }
@@ -99,18 +98,4 @@ impl<M: StateMachine> Rsm<M> {
         let state = self.shared.hooks.admission.state.lock_briefly();
         state.admitted.len() + state.queue.len() > 1
     }
-}
-
-/// Waits for the machine, and responds with what `read` finds. A server that has stopped, or
-/// that has too many waiting reads, does not reply.
-fn respond_from_machine<M: StateMachine, G: Method>(
-    shared: &Arc<Shared<M>>,
-    read: fn(&M) -> G::Reply,
-    caller: Responder<G>,
-) {
-    run_read(shared, move |server| {
-        if let Some(Ok(reply)) = server.map(|shared| shared.read_machine(read)) {
-            caller.respond(&reply);
-        }
-    });
 }
