@@ -1,8 +1,9 @@
 //! The content of a log entry: a request and the id of its submission.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use labgob::NO_LIMIT;
+use labrt::fine::AtomicU64;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

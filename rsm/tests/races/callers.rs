@@ -25,6 +25,8 @@ const MAX_RAFT_STATE: usize = 400;
 
 const TIMEOUT: Duration = Duration::from_millis(300);
 
+const USUAL_PAUSE: Duration = Duration::from_millis(10);
+
 const STOPS: [Stop; 6] =
     [Stop::Kill, Stop::KillUnderLock, Stop::ShutDown, Stop::Drop, Stop::FailedDisk, Stop::Replace];
 
@@ -121,19 +123,28 @@ fn make_random_call(server: &Rsm<Store>, judge: &Arc<Judge>) {
     }
 }
 
-/// Calls whichever server believes that it leads, including one that has been deposed.
-fn call_until_done(servers: &Servers, judge: &Arc<Judge>, is_done: &AtomicBool) {
+/// Calls whichever server believes that it leads, including one that has been deposed, and
+/// pauses for up to `max_pause` after a few calls.
+fn call_until_done(
+    servers: &Servers,
+    judge: &Arc<Judge>,
+    max_pause: Duration,
+    is_done: &AtomicBool,
+) {
     while !is_done.load(SeqCst) {
-        if let Some(server) = servers.try_get(random_range(0..SERVERS))
-            && server.raft().state().is_leader()
-        {
-            // With a small window, requests also wait in the queue of admission control.
-            server.set_max_unexecuted(random_range(1..4));
-            for _ in 0..random_range(1..5) {
-                make_random_call(&server, judge);
-            }
+        let server = servers.try_get(random_range(0..servers.count()));
+        let Some(leader) = server.filter(|server| server.raft().state().is_leader()) else {
+            sleep(random_range(Duration::ZERO..=USUAL_PAUSE));
+            continue;
+        };
+
+        // With a small window, requests also wait in the queue of admission control.
+        leader.set_max_unexecuted(random_range(1..4));
+        for _ in 0..random_range(1..5) {
+            make_random_call(&leader, judge);
         }
-        sleep(random_range(Duration::ZERO..=Duration::from_millis(10)));
+        drop(leader);
+        sleep(random_range(Duration::ZERO..=max_pause));
     }
 }
 
@@ -158,9 +169,19 @@ fn disturb(servers: &Servers) {
     }
 }
 
+/// Stops the only server as soon as its callers have got going.
+fn stop_soon(servers: &Servers) {
+    let executed = || servers.witness.log().len();
+    let before = executed();
+    wait_until("the callers are at work", || {
+        servers.find_leader().is_some() && executed() > before
+    });
+    servers.restart(0, STOPS[random_range(0..STOPS.len())]);
+}
+
 /// Draws whether each server has a slow disk, and whether it writes snapshots in the background.
 fn draw_environment(servers: &Servers) {
-    for index in 0..SERVERS {
+    for index in 0..servers.count() {
         if random_bool(0.5) {
             servers.disk(index).set_write_times(Duration::ZERO..=Duration::from_millis(3));
         }
@@ -168,8 +189,8 @@ fn draw_environment(servers: &Servers) {
     }
 }
 
-fn call_while_servers_stop() {
-    let servers = Servers::start(SERVERS, Some(MAX_RAFT_STATE));
+fn call_during(disturb: fn(&Servers), server_count: usize, max_pause: Duration) {
+    let servers = Servers::start(server_count, Some(MAX_RAFT_STATE));
     draw_environment(&servers);
     let judge = Arc::new(Judge {
         witness: Arc::clone(&servers.witness),
@@ -182,7 +203,7 @@ fn call_while_servers_stop() {
         let servers = Arc::clone(&servers);
         let judge = Arc::clone(&judge);
         let is_done = Arc::clone(&is_done);
-        labrt::spawn(move || call_until_done(&servers, &judge, &is_done))
+        labrt::spawn(move || call_until_done(&servers, &judge, max_pause, &is_done))
     });
     for _ in 0..DISTURBANCES {
         disturb(&servers);
@@ -198,6 +219,15 @@ fn call_while_servers_stop() {
     assert_eq!(executed_refusal, None, "a request that was refused has taken effect");
 }
 
+fn call_while_servers_stop() {
+    call_during(disturb, SERVERS, USUAL_PAUSE);
+}
+
+/// The callers hardly pause, so each stop finds some of them in the middle of a call.
+fn call_at_the_moment_of_a_stop() {
+    call_during(stop_soon, 1, Duration::from_micros(500));
+}
+
 #[test]
 fn callers_get_what_they_are_promised() {
     in_fine_mode!(20, call_while_servers_stop);
@@ -206,4 +236,9 @@ fn callers_get_what_they_are_promised() {
 #[test]
 fn callers_get_what_they_are_promised_on_threads() {
     call_while_servers_stop();
+}
+
+#[test]
+fn a_stop_may_come_in_the_middle_of_any_call() {
+    in_fine_mode!(20, call_at_the_moment_of_a_stop);
 }

@@ -8,12 +8,14 @@
 //! |---|---|
 //! | `backlogs` | a server stops, or installs a snapshot, while many entries wait for its machine |
 //! | `callers` | every kind of call is made while servers stop in every way |
-//! | `moments` | single moments that the other two reach too seldom |
+//! | `idle_tasks` | work arrives just when a background task has run out of it |
+//! | `moments` | single moments that the others reach too seldom |
 //!
 //! `servers`, `store` and `witness` are their fixture.
 
 mod backlogs;
 mod callers;
+mod idle_tasks;
 mod moments;
 mod servers;
 mod store;

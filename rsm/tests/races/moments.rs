@@ -1,20 +1,28 @@
 //! Races that need one particular moment, for which each test sets the scene.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
-use labrt::{channel, random_range, sleep};
+use labrt::{channel, random_bool, random_range, sleep};
 
 use crate::servers::{Servers, Stop};
 use crate::{WAIT_LIMIT, in_fine_mode, wait_until};
 
-/// The reader must not use a demand for the entry that it has just answered.
+/// The reader must not use a demand for the entry that it has just answered, or executed.
 fn demand_snapshots_between_requests() {
     let servers = Servers::start(1, None);
     let server = servers.get(servers.commit());
+    let count = || server.with_machine(|store| store.count);
     for _ in 0..10 {
-        server.submit(servers.probe()).unwrap();
+        if random_bool(0.5) {
+            server.submit(servers.probe()).unwrap();
+        } else {
+            let before = count();
+            server.submit_then(None, servers.probe(), drop);
+            wait_until("the request has had its effect", || count() > before);
+        }
         server.take_snapshot();
         server.submit(servers.probe()).unwrap();
         wait_until("the snapshot includes the request that followed the demand", || {
@@ -26,7 +34,7 @@ fn demand_snapshots_between_requests() {
 
 #[test]
 fn a_snapshot_on_demand_includes_the_next_request() {
-    in_fine_mode!(10, demand_snapshots_between_requests);
+    in_fine_mode!(40, demand_snapshots_between_requests);
 }
 
 /// One round of messages confirms many reads, and the server is dropped after the first answer.
@@ -137,4 +145,35 @@ fn replace_a_server_that_is_writing() {
 #[test]
 fn a_successor_has_all_that_is_on_its_disk() {
     in_fine_mode!(50, replace_a_server_that_is_writing);
+}
+
+/// A status is read without a lock, yet its role must belong to its term.
+fn watch_the_leadership_move() {
+    let servers = Servers::start(3, None);
+    let handover = Arc::clone(&servers);
+    let transfers = labrt::spawn(move || {
+        for _ in 0..10 {
+            // The transfer fails if another server has taken over meanwhile.
+            let _ = handover.get(handover.commit()).transfer_leadership(None);
+        }
+    });
+
+    let mut leaders = BTreeMap::new();
+    while !transfers.is_finished() {
+        for index in 0..servers.count() {
+            let status = servers.get(index).raft().state();
+            if status.is_leader() {
+                let leader = *leaders.entry(status.term).or_insert(index);
+                assert_eq!(leader, index, "two servers claim to lead term {}", status.term);
+            }
+        }
+        sleep(Duration::from_millis(1));
+    }
+    transfers.join().unwrap();
+    servers.finish();
+}
+
+#[test]
+fn no_two_servers_claim_one_term() {
+    in_fine_mode!(20, watch_the_leadership_move);
 }
