@@ -61,6 +61,9 @@ pub trait StateMachine: Snapshot + Send + 'static {
     /// Returns a copy from which a snapshot is written in the background. Implement it if copying
     /// takes much less time and memory than encoding. With the default, `None`, the machine
     /// executes no requests while its snapshot is encoded.
+    ///
+    /// The copy must share nothing that changes, such as an `Arc<Mutex<_>>`. Its snapshot would
+    /// otherwise include later requests, which a restart then executes twice.
     fn copy_to_save(&self) -> Option<Self>
     where
         Self: Sized,
