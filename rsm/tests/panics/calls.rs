@@ -1,9 +1,9 @@
 //! A panic in code that serves one call of raft or rsm costs only that call.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::mpsc;
 use std::time::Duration;
 
+use labrt::channel;
 use rsm::{ReadError, Rsm, SubmitError};
 
 use crate::fragile::{Fragile, Request, assert_serves, commit, start, start_all, start_alone};
@@ -40,7 +40,7 @@ fn with_cut_off_leader(test: impl Fn(&Rsm<Fragile>) -> bool) {
         group.partition(&[]);
         let leader = commit(&servers);
         group.partition(&[0]);
-        let (sender, outcomes) = mpsc::channel();
+        let (sender, outcomes) = channel::unbounded();
         leader.submit_then(Some(SHORT_TIMEOUT), Request::default(), move |outcome| {
             sender.send(outcome.err()).unwrap();
         });
@@ -82,7 +82,7 @@ fn the_callback_of_a_refusal_may_panic() {
 fn the_callback_of_a_timeout_may_panic() {
     with_cut_off_leader(|leader| {
         leader.set_timeout(SHORT_TIMEOUT);
-        let (sender, errors) = mpsc::channel();
+        let (sender, errors) = channel::unbounded();
         let report_and_panic = move |error: Option<SubmitError>| {
             sender.send(error).unwrap();
             panic!("timeout 1");
@@ -114,7 +114,7 @@ fn the_callback_of_a_failed_read_may_panic() {
 fn the_callbacks_of_a_stop_may_panic() {
     let group = new_group(1);
     let server = start_alone(&group);
-    let (sender, errors) = mpsc::channel();
+    let (sender, errors) = channel::unbounded();
     server.with_machine(|_| {
         server.submit_then(None, Request::default(), |_| panic!("stop 1"));
         server.submit_then(None, Request::default(), move |r| sender.send(r.err()).unwrap());
@@ -133,7 +133,7 @@ fn the_callback_of_a_new_term_and_its_destructor_may_panic() {
         let _captured = &bomb;
         panic!("new term 1");
     });
-    let (sender, terms) = mpsc::channel();
+    let (sender, terms) = channel::unbounded();
     first.raft().on_new_term(move |term| _ = sender.send(term));
 
     commit(&[first.clone(), start(&group.hosts()[1], Fragile::default())]);
@@ -165,7 +165,7 @@ fn a_read_and_its_callback_may_panic() {
 fn the_destructor_of_a_read_that_never_runs_may_panic() {
     let group = new_group(1);
     let server = start_alone(&group);
-    let (sender, outcomes) = mpsc::channel();
+    let (sender, outcomes) = channel::unbounded();
     server.with_machine(|_| {
         server.submit_then(None, Request::default(), drop);
         let bomb = Bomb::new("read 3");
@@ -214,7 +214,7 @@ fn a_request_that_has_waited_for_admission_may_panic() {
         Request::with_bomb("queue 1"),
         Request::default(),
     ];
-    let (sender, successes) = mpsc::channel();
+    let (sender, successes) = channel::unbounded();
     server.with_machine(|_| {
         for (number, request) in requests.into_iter().enumerate() {
             let sender = sender.clone();
@@ -238,7 +238,7 @@ fn the_destructor_of_a_request_that_the_queue_refuses_may_panic() {
     server.set_timeout(SHORT_TIMEOUT);
     server.set_max_unexecuted(1);
 
-    let (sender, refusals) = mpsc::channel();
+    let (sender, refusals) = channel::unbounded();
     server.with_machine(|_| {
         server.submit_for_client(Request::default(), drop);
         server.submit_for_client(Request::with_bomb("queue 2"), drop);
@@ -283,7 +283,7 @@ fn the_destructor_of_a_reply_whose_client_has_timed_out_may_panic() {
     let server = start_alone(&group);
     server.set_timeout(SHORT_TIMEOUT);
 
-    let (sender, failures) = mpsc::channel();
+    let (sender, failures) = channel::unbounded();
     server.with_machine(|_| {
         let request = Request::with_reply("Drop of a late reply");
         server.submit_for_client(request, move |reply| sender.send(reply.is_err()).unwrap());

@@ -1,8 +1,8 @@
 //! A panic in the machine's own methods stops its server.
 
-use std::sync::mpsc;
 use std::time::Duration;
 
+use labrt::channel;
 use rsm::{Rsm, StateMachine, SubmitError};
 
 use crate::fragile::{Fragile, Request, commit, start, start_all, start_alone};
@@ -94,7 +94,7 @@ fn a_panic_while_a_snapshot_is_installed_stops_the_server() {
 fn the_machine_is_not_released_before_its_server_has_stopped() {
     let group = new_group(1);
     let server = start_alone(&group);
-    let (report_locked, is_locked) = mpsc::channel();
+    let (report_locked, is_locked) = channel::unbounded();
 
     let delayer = server.with_machine(|_| {
         server.submit_then(None, Request::with_trap("do_op 2"), drop);
@@ -122,7 +122,7 @@ fn a_callback_of_raft_may_look_at_the_machine_that_has_panicked() {
         let group = new_group(2);
         let servers = start_all(&group);
         let leader = commit(&servers).clone();
-        let (sender, counts) = mpsc::channel();
+        let (sender, counts) = channel::unbounded();
 
         let is_in_progress = leader.with_machine(|_| {
             let Ok(before) = leader.raft().read_index(TIMEOUT) else { return false };
@@ -146,7 +146,7 @@ fn the_destructor_of_the_machine_may_panic_after_its_callers_are_answered() {
     let server = start(&group.hosts()[0], Fragile::<0>::with_trap("Drop of a machine"));
     commit(std::slice::from_ref(&server));
 
-    let (sender, errors) = mpsc::channel();
+    let (sender, errors) = channel::unbounded();
     server.with_machine(|_| {
         server.submit_for_client(Request::default(), move |r| sender.send(r.err()).unwrap());
         server.kill();

@@ -1,8 +1,7 @@
 //! A panic in labrpc's handlers, callbacks or messages costs one call.
 
-use std::sync::mpsc;
-
 use labrpc::{Answer, CallError, Caller, Failure, Group, Method, Responder, Server, Service};
+use labrt::channel;
 
 use crate::support::{Bomb, TIMEOUT, Trap, assert_logged, new_group};
 
@@ -88,7 +87,7 @@ impl Caller for FragileCaller {
 #[test]
 fn the_caller_of_a_transport_may_panic_on_the_task_that_replies() {
     new_group(0);
-    let (sender, responders) = mpsc::channel();
+    let (sender, responders) = channel::unbounded();
     let hand_over = move |_, responder: Responder<Echo>| sender.send(responder).unwrap();
     let server = Server::new().add(Service::new("Test").deferred_method::<Echo>(hand_over));
     let responder_for = |trap: &str| {
@@ -146,7 +145,7 @@ fn a_message_whose_serde_traits_panic_fails_with_the_cause() {
 #[test]
 fn a_callback_is_called_although_its_reply_panics() {
     let group = serve_echo();
-    let (sender, outcomes) = mpsc::channel();
+    let (sender, outcomes) = channel::unbounded();
     let then = move |outcome: Result<Trap, CallError>| sender.send(outcome.err()).unwrap();
     group.ends()[0].call_then::<Echo>(&arguments("", "Deserialize 6"), then);
     assert_eq!(outcomes.recv().unwrap().unwrap().failure(), Failure::Reply);
@@ -154,7 +153,7 @@ fn a_callback_is_called_although_its_reply_panics() {
 
 #[test]
 fn a_callback_that_panics_spares_the_task_that_replies() {
-    let (sender, replied) = mpsc::channel();
+    let (sender, replied) = channel::unbounded();
     let group = serve(Service::new("Test").deferred_method::<Echo>(move |args, caller| {
         caller.respond(&echo(args));
         sender.send(()).unwrap();
