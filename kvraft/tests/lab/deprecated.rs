@@ -1,11 +1,13 @@
-//! The names that the harness had in release 0.1.11, so that tests from then still compile.
+//! The names that the harness had in earlier releases, so that tests from then still compile.
 //! Each forwards to its successor. Our tests use none of them, so you need not read this file.
 #![allow(deprecated, dead_code, unused_imports, reason = "only other people's tests use these")]
 
 use kvraft::versioned::KvServer;
 use rsm::StateMachine;
 use tester::kv::KvHarness;
+use tester::{Finding, Findings};
 
+use super::call_record::Penalty;
 use super::{Found, Running, Servers, Versioned};
 
 impl Servers {
@@ -36,6 +38,18 @@ impl<M: StateMachine> Running<M> {
         self.divergent_server()
     }
 }
+
+impl Penalty {
+    #[deprecated = "use `Findings::record_violation`"]
+    pub fn fail_unless_tolerated(finding: Finding) {
+        Findings::of_run().record_violation(finding);
+    }
+}
+
+#[deprecated = "every test enforces this rule"]
+pub const RETRY_RULE: &str = "a clerk retries until its deadline";
+#[deprecated = "every test enforces this rule"]
+pub const MAYBE_RULE: &str = "ErrMaybe means that a retry was rejected";
 
 #[deprecated = "use `readings::read_at`"]
 pub fn read_at(harness: &KvHarness, server: usize, keys: &[String]) -> Vec<Found> {

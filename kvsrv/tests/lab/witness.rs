@@ -1,7 +1,7 @@
 //! The *witness* sees each request of a clerk and its reply. In every simulated run, it checks two
 //! requirements of the lab's guide (`docs/labs/2-key-value-server.md`):
 //!
-//! - Requirement 3: a clerk gives each request 500 ms before it retries.
+//! - Requirement 3: a clerk gives each request 500 ms before it retries, and does not give up.
 //! - Requirement 4: it reports a rejected Put as `ErrMaybe` if and only if that was a retry.
 //!
 //! ```text
@@ -22,7 +22,7 @@ use kvapi::{Clerk, Error, Put, PutReply, Version};
 use labrpc::{Answer, ClientEnd, Method, Request, Transport};
 use labrt::Instant;
 use parking_lot::Mutex;
-use tester::kv::is_answer;
+use tester::kv::{early_timeout, is_answer};
 use tester::{Client, Finding, Findings, run_time};
 
 pub use self::server::ServerWitness;
@@ -36,7 +36,7 @@ const TIMEOUT_RULE: &str = "a clerk waits at least 500 ms for a reply";
 /// timer and sending its request.
 const MIN_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// What happens when a clerk breaks a rule.
+/// What happens when a clerk breaks a rule. A call that gives up always ends the run.
 #[derive(Clone, Copy)]
 pub enum OnViolation {
     /// The run ends immediately.
@@ -176,7 +176,8 @@ pub struct CheckedClerk {
 
 impl Clerk for CheckedClerk {
     fn get_until(&self, deadline: Instant, key: &str) -> Result<(String, Version), Error> {
-        let (result, requests) = self.recorder.record_call(|| self.clerk.get_until(deadline, key));
+        let (result, requests) =
+            self.call("Get", key, deadline, || self.clerk.get_until(deadline, key));
         self.check_timeouts("Get", key, deadline, &requests);
         result
     }
@@ -189,7 +190,7 @@ impl Clerk for CheckedClerk {
         version: Version,
     ) -> Result<(), Error> {
         let (result, requests) =
-            self.recorder.record_call(|| self.clerk.put_until(deadline, key, value, version));
+            self.call("Put", key, deadline, || self.clerk.put_until(deadline, key, value, version));
         self.check_put_result(key, result, &requests);
         self.check_timeouts("Put", key, deadline, &requests);
         result
@@ -207,6 +208,53 @@ impl CheckedClerk {
         let recorder = Arc::new(Recorder { server, calls: Mutex::default() });
         let clerk = kvsrv::Clerk::new(ClientEnd::new(recorder.clone()));
         CheckedClerk { clerk, recorder, node: node_name(client), findings, on_violation }
+    }
+
+    /// Makes a call, and also returns its requests. Fails the test if the clerk gives up.
+    fn call<T>(
+        &self,
+        method: &str,
+        key: &str,
+        deadline: Instant,
+        call: impl FnOnce() -> Result<T, Error>,
+    ) -> (Result<T, Error>, Vec<SentRequest>) {
+        let began_at = run_time();
+        let (result, requests) = self.recorder.record_call(call);
+
+        let finding = match result {
+            Err(Error::TimedOut) => {
+                let call = format!("{method}({key:?})");
+                early_timeout(&self.node, &call, began_at, deadline - labrt::now())
+            }
+            Err(Error::Maybe) => self.premature_maybe(key, &requests),
+            _ => None,
+        };
+        if let Some(finding) = finding {
+            self.findings.fail(finding);
+        }
+        (result, requests)
+    }
+
+    /// The finding for a call that has returned `ErrMaybe`, if it has sent only Puts, and none of
+    /// them has been answered.
+    fn premature_maybe(&self, key: &str, requests: &[SentRequest]) -> Option<Finding> {
+        let last = requests.last()?;
+        let is_unanswered_put = |request: &SentRequest| {
+            request.is_put && !matches!(request.status(), Status::PutAnswered(_))
+        };
+        if !requests.iter().all(is_unanswered_put) {
+            return None;
+        }
+
+        let node = &self.node;
+        let observed = format!("Put({key:?}) returns ErrMaybe, although it has had no answer");
+        let finding = Finding::new("a clerk retries until its deadline", observed)
+            .not_safety()
+            .nodes([node])
+            .step(last.sent_at, [node], format!("{node} sends request {}", requests.len()))
+            .step(run_time(), [node], "the Put returns ErrMaybe")
+            .hint("does the clerk return ErrMaybe only in place of the server's ErrVersion?");
+        Some(finding)
     }
 
     /// Checks that no request was repeated while its reply could still come in time.

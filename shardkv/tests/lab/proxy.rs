@@ -15,7 +15,9 @@ mod recent;
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
+use kvapi::Error;
 use labrpc::{Answer, ClientEnd, Request, Transport};
 use labrt::events::{self, Fault};
 use parking_lot::Mutex;
@@ -79,6 +81,8 @@ struct State {
     recent: RecentCalls,
     /// How many of the latest requests to groups have gone to the same server as the one before.
     repeated_requests: usize,
+    /// The time of the last reply of a group that was neither `WrongLeader` nor `WrongGroup`.
+    answered_at: Option<Duration>,
 }
 
 impl State {
@@ -89,6 +93,15 @@ impl State {
             self.repeated_requests = 0;
         }
         self.recent.record_request(server, method);
+    }
+
+    fn record_reply(&mut self, server: ServerName, method: &str, reply: &[u8]) {
+        self.recent.record_reply(server, method, reply);
+        if let Some(last) = self.recent.reply
+            && last.error != Some(Error::WrongGroup)
+        {
+            self.answered_at = Some(last.received_at);
+        }
     }
 }
 
@@ -192,6 +205,11 @@ impl Proxy {
 
     pub fn recent_calls(&self) -> RecentCalls {
         self.state.lock().recent
+    }
+
+    /// Whether a group has replied since this time of the run, other than to send the caller on.
+    pub fn has_answer_since(&self, time: Duration) -> bool {
+        self.state.lock().answered_at.is_some_and(|answered_at| answered_at >= time)
     }
 
     /// Whether the caller has sent many requests in a row to one server of a group.
@@ -383,7 +401,7 @@ impl Proxy {
         let state = Arc::clone(&self.state);
         let record_and_answer = Answer::from_fn(move |outcome| {
             if let Ok(reply) = &outcome {
-                state.lock().recent.record_reply(server, method, reply);
+                state.lock().record_reply(server, method, reply);
             }
             answer.give(outcome);
         });

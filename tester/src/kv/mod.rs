@@ -19,6 +19,7 @@ pub mod append;
 mod clerk;
 mod deposed;
 mod generic;
+mod giving_up;
 mod harness;
 mod history_file;
 mod load;
@@ -37,6 +38,8 @@ pub use any_workload::AnyWorkload;
 #[doc(hidden)]
 pub use deposed::{Absence, DeposedLeader};
 pub use generic::GenericTest;
+#[doc(hidden)]
+pub use giving_up::early_timeout;
 pub use harness::{Api, Harness, KvHarness, TestClerk, Versioned};
 pub use history_file::ReadError;
 pub use load::full_load;

@@ -1,12 +1,13 @@
 //! The clerk of the tests of KV3A and KV3B, which checks how long each call waits: for one server,
-//! and before it returns (KV3A, requirements 4 and 5). A broken rule has the test's [`Penalty`].
+//! and before it returns (KV3A, requirements 4 and 5). A call that gives up too early fails any
+//! test, and the other rules have the test's [`Penalty`].
 
 use std::time::Duration;
 
 use kvapi::Error;
 use labrpc::ClientEnd;
 use labrt::Instant;
-use tester::{Client, Finding, run_time};
+use tester::{Client, Finding, Findings, run_time};
 
 use super::Clerk;
 use crate::harness::call_record::{Call, Penalty, Protocol, Recorder, Reply};
@@ -34,13 +35,15 @@ impl CheckedClerk {
     /// Checks the call that has just returned `result`, and passes that on.
     fn check<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
         let Some(call) = self.recorder.end() else { return result };
-        let has_timed_out = matches!(result, Err(Error::TimedOut));
-        let can_move_on = self.servers > 1 && !call.has_met_busy_server();
+        if matches!(result, Err(Error::TimedOut))
+            && let Some(finding) = call.early_timeout()
+        {
+            Findings::of_run().fail(finding);
+        }
 
-        let finding = call
-            .missed_deadline()
-            .or_else(|| if has_timed_out { call.early_timeout() } else { None })
-            .or_else(|| if can_move_on { long_wait(&call) } else { None });
+        let can_move_on = self.servers > 1 && !call.has_met_busy_server();
+        let finding =
+            call.missed_deadline().or_else(|| if can_move_on { long_wait(&call) } else { None });
         if let Some(finding) = finding {
             Penalty::impose(finding);
         }
