@@ -1,42 +1,14 @@
-//! Lists the lab tests for a handout. The runner is lenient in the tests on that list: a broken
-//! rule that every test checks, and that does not concern safety, fails only those that are about
-//! it (`tester/runner/src/provided_tests.rs`).
+//! The list of our own lab tests, `data/provided_tests.txt`. In a handout, the runner is lenient in
+//! the tests on that list: a broken rule that every test checks, and that does not concern safety,
+//! fails only those that are about it (`tester/runner/src/provided_tests.rs`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use crate::plan::File;
 
-use crate::plan::{File, lies_in};
-use crate::sources::read_source;
-
-/// The list, which the runner compiles in. In the repository it has only a comment.
+/// The place of the list in a handout, where the runner compiles it in.
 const LIST: &str = "tester/runner/src/provided_tests.txt";
-
-/// The crates of the labs whose tests start servers.
-const CRATES: [&str; 6] = ["mapreduce", "kvsrv", "raft", "rsm", "kvraft", "shardkv"];
-
-/// Writes the list into `files`. It has the tests of all labs, so that it is the same in a
-/// learner's handout and in the grader's.
-pub(crate) fn record(
-    root: &Path,
-    tracked: &[String],
-    files: &mut BTreeMap<PathBuf, File>,
-) -> Result<()> {
-    let folders = CRATES.map(|name| format!("{name}/tests/lab"));
-    let mut names = BTreeSet::new();
-    for path in tracked {
-        let is_lab_test = folders.iter().any(|folder| lies_in(path, folder));
-        if is_lab_test && path.ends_with(".rs") && !path.contains("/library/") {
-            names.extend(test_names(&String::from_utf8_lossy(&read_source(root, path)?)));
-        }
-    }
-
-    if let Some(list) = files.get_mut(Path::new(LIST)) {
-        list.bytes.extend(names.iter().flat_map(|name| format!("{name}\n").into_bytes()));
-    }
-    Ok(())
-}
 
 /// Empties the list in the `files` of a handout, so that each test fails for any broken rule. This
 /// is for the solutions that we vouch for.
@@ -47,34 +19,10 @@ pub fn make_tests_strict(files: &mut BTreeMap<PathBuf, File>) {
     }
 }
 
-/// The tests that a source file declares. A test that a macro declares is recognised by its name,
-/// which is a word of the macro's call that ends in a part.
-fn test_names(source: &str) -> Vec<String> {
-    let functions = source.split("#[test]").skip(1).filter_map(|after_attribute| {
-        let (_, function) = after_attribute.split_once("fn ")?;
-        function.split(is_separator).next().filter(|name| !name.is_empty())
-    });
-    let mut names: Vec<&str> = functions.collect();
-
-    if source.contains("macro_rules!") {
-        let ends_in_part = |word: &&str| word.rsplit_once('_').is_some_and(|(_, end)| is_part(end));
-        names.extend(source.split(is_separator).filter(ends_in_part));
-    }
-    names.into_iter().map(str::to_owned).collect()
-}
-
-fn is_separator(character: char) -> bool {
-    !character.is_alphanumeric() && character != '_'
-}
-
-/// Whether this word looks like `3a` or `kvlimit1`.
-fn is_part(word: &str) -> bool {
-    word.contains(char::is_numeric) && word.contains(char::is_lowercase)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sources::read_source;
     use crate::{Asked, Plan, Track};
 
     #[test]
@@ -96,7 +44,6 @@ mod tests {
             }
         }
         assert!(listed.iter().any(|name| name == "a_clerk_leaves_a_cut_off_leader"));
-        assert!(!listed.iter().any(|name| name == "commit_on_all"), "a helper is listed");
 
         assert_eq!(names(&crate::solutions::in_handout(&root).unwrap()), [""; 0]);
     }
