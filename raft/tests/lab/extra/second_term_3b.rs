@@ -132,7 +132,10 @@ impl MinorityCommit {
             .event(self.replaced_at, c, format!("S{c} has led, and all have applied more"))
             .event(self.proposed_at, a, appends)
             .event(delivered_at, a, format!("entry {index} is delivered"))
-            .hint("is matchIndex reset after each election, and does each follower count once?");
+            .hint(
+                "is matchIndex reset after each election, is a late reply from an earlier term \
+                 ignored, and does each follower count once?",
+            );
         Findings::of_run().fail(finding);
     }
 }
