@@ -222,6 +222,18 @@ impl Kill {
         Findings::of_run().fail(finding);
     }
 
+    /// Fails the test because the survivor has got a request from the killed `follower`.
+    pub fn report_request(self, follower: usize) {
+        let Kill { survivor, killed_at, .. } = self;
+        let observed = format!("S{follower} has sent S{survivor} a request after it was killed");
+        let finding = Finding::new("a killed server does nothing more", observed)
+            .not_safety()
+            .servers([follower, survivor])
+            .event(killed_at, follower, format!("S{follower} is killed"))
+            .hint("does the ticker check for the kill after it has slept, before an election?");
+        Findings::of_run().fail(finding);
+    }
+
     /// Describes how `server` has broken `rule` with a change of its role after the kill.
     fn finding(
         self,
