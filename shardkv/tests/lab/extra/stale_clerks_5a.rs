@@ -3,9 +3,9 @@
 //! Each test has a Get and a Put that go to the former owner first, the *stragglers*. Both must
 //! return in time once the shard has moved, and the fixture checks their answers.
 
-use kvapi::Version;
+use kvapi::{Error, Version};
 use shardkv::Change;
-use tester::lab_test;
+use tester::{Finding, Findings, lab_test, run_time};
 
 use super::move_fixture::{
     MOVING_SHARD, MoveFixture, Outage, REQUEST_TIME, Running, Stragglers, connect_only_to,
@@ -14,7 +14,7 @@ use super::move_fixture::{
 
 /// The former owner stays in the configuration. It serves its other shards, is cut off from the
 /// clerks, is down, or has no leader. Catches: a clerk that stays with a group for as long as some
-/// or all of its servers answer `WrongLeader`.
+/// or all of its servers answer `WrongLeader`, and one that stays uncertain in its later calls.
 #[test]
 fn a_clerk_leaves_a_former_owner_in_any_state_5a() {
     lab_test!(long_test(), || {
@@ -37,6 +37,7 @@ fn a_clerk_leaves_a_former_owner_in_any_state_5a() {
             fixture.end_outage(gid);
         }
 
+        check_first_rejection_is_certain(&fixture);
         fixture.check_data();
         fixture.finish();
     });
@@ -78,6 +79,34 @@ fn a_clerk_misses_two_moves_5a() {
         fixture.check_data();
         fixture.finish();
     });
+}
+
+/// A clerk has followed the shard to its new owner, whose leader rejects its next Put. If the clerk
+/// has sent only that request, it must not return `ErrMaybe`. One that sends more may.
+fn check_first_rejection_is_certain(fixture: &MoveFixture) {
+    let key = main_key(MOVING_SHARD);
+    let clerk = fixture.make_informed_clerk();
+    fixture.move_shard();
+    fixture.write(&clerk, &key);
+
+    // Even a clerk that does not remember the leader reaches it with its first request.
+    let leader = fixture.wait_for_leader(fixture.owner_of(MOVING_SHARD));
+    let proxy = fixture.proxy_of(&clerk);
+    proxy.redirect_to(vec![leader]);
+
+    let called_at = run_time();
+    let result = fixture.kv.put(&clerk, &key, "rejected", Version::ZERO);
+    if result == Err(Error::Maybe) && proxy.recent_calls().counts.to_groups == 1 {
+        let node = &proxy.node();
+        let observed = format!("Put({key}) returns ErrMaybe, although the clerk sent one request");
+        let finding = Finding::new("only a repeated Put returns ErrMaybe", observed)
+            .not_safety()
+            .nodes([node])
+            .step(called_at, [node], format!("{node} calls Put({key}) with a wrong version"))
+            .step(run_time(), [node], "the call returns ErrMaybe")
+            .hint("how does the clerk know whether this call has sent its Put before?");
+        Findings::of_run().fail(finding);
+    }
 }
 
 fn wait_for_unreachable_owner(fixture: &MoveFixture) {
