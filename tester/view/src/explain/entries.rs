@@ -205,6 +205,11 @@ impl<'a> Draft<'a> {
         } else {
             Background
         };
+
+        // A new entry in its place explains a loss by itself.
+        if !is_restart && change.entry.is_none() {
+            self.add_cutting_request(weight, change.lane, change.time);
+        }
         self.add_action(weight, change.time, change.lane, &action);
     }
 

@@ -70,6 +70,34 @@ impl Draft<'_> {
         }
     }
 
+    /// Adds the request of another server that has made `server` cut its log at `time`, if the
+    /// trace has it. Only the handlers of Raft's own RPCs do that.
+    pub(super) fn add_cutting_request(&mut self, weight: Weight, server: Lane, time: Nanos) {
+        let timeline = self.timeline;
+        let is_from_leader = |request: &Message<'_>| {
+            timeline.is_server(request.from) && !timeline.method(request.call).is_vote
+        };
+        let Some(request) = timeline.request_in_progress(server, time, is_from_leader) else {
+            return;
+        };
+
+        // The handler may have been stalled, so the step has the time of the cut. It replaces any
+        // other step about the request.
+        let call = request.call;
+        let others = self.proposals.iter().filter(|other| other.step.call == Some(call.number));
+        let weight = others.map(|other| other.weight).fold(weight, Weight::max);
+        self.withdraw(call);
+
+        let text = format!(
+            "{} handles a request from {}: {}; the request was sent at {}",
+            timeline.name(server),
+            timeline.name(request.from),
+            shortened(timeline.request_text(call)),
+            format_time(call.sent)
+        );
+        self.propose(weight, timeline.call_step(time, server, call, text));
+    }
+
     /// The step in which a call is sent. `None` if the test itself has sent it.
     pub(crate) fn sending_step(&self, call: &Call, remark: Option<Remark>) -> Option<Step> {
         let timeline = self.timeline;

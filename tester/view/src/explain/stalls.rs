@@ -10,10 +10,16 @@
 //! S0 sends S1 AppendEntries T2; the reply is ok
 //! ```
 //!
-//! Correct code is stalled just as often, so all other stalls are left to the page.
+//! The same race needs no request if the task acts on its own server, for example by ending the
+//! callers of rsm. So the servers that a failure is about get such a step too. Correct code is
+//! stalled just as often, so all other stalls are left to the page.
 
+use std::collections::BTreeSet;
+
+use super::messages::MAX_TRIGGER_DELAY;
 use super::{Draft, Proposal, Step, Weight};
-use crate::timeline::{Call, Stall};
+use crate::time::Nanos;
+use crate::timeline::{Lane, Stall};
 
 impl Draft<'_> {
     /// For each request in the story, adds a stall during which its sender's role or term changed.
@@ -22,6 +28,29 @@ impl Draft<'_> {
             self.proposals.iter().filter_map(|request| self.stall_before(request)).collect();
         for stall in stalls {
             self.propose(stall.weight, stall.step);
+        }
+    }
+
+    /// For each of these servers, adds the last stall that has ended within the story, and during
+    /// which the server's role or term changed. If it is unclear which of several servers has
+    /// failed, the stall must end right before the failure.
+    pub(super) fn add_stalls_of_subjects(&mut self, subjects: &[Lane]) {
+        let servers: BTreeSet<Lane> =
+            subjects.iter().copied().filter(|&lane| self.timeline.is_server(lane)).collect();
+        let span = self.start()..=self.end;
+        for &server in &servers {
+            let stalls = self.timeline.stalls.iter();
+            let last = stalls
+                .filter(|stall| stall.lane == server && span.contains(&stall.end))
+                .filter_map(|stall| Some((stall.end, self.stall_step(stall, self.end)?)))
+                .max_by_key(|&(ended, _)| ended);
+            let Some((ended, step)) = last else { continue };
+
+            if ended + MAX_TRIGGER_DELAY >= self.end {
+                self.propose(Weight::Essential, step);
+            } else if servers.len() == 1 {
+                self.propose(Weight::Helpful, step);
+            }
         }
     }
 
@@ -38,23 +67,23 @@ impl Draft<'_> {
         let latest_first = self.timeline.stalls.iter().rev();
         let step = latest_first
             .filter(|stall| stall.task == call.sender_task && span.contains(&stall.start))
-            .find_map(|stall| self.stall_step(stall, call))?;
+            .find_map(|stall| self.stall_step(stall, call.sent))?;
 
         // The stall gets the weight of the request that it explains, but is no mistake. It is
         // earlier, so it is dropped first if there are too many steps.
         Some(Proposal { weight: request.weight.min(Weight::Essential), step })
     }
 
-    /// The step for a stall, if its server has changed meanwhile to the role and the term in which
-    /// it has then sent `call`.
-    fn stall_step(&self, stall: &Stall, call: &Call) -> Option<Step> {
+    /// The step for a stall, if its server has changed meanwhile to the role and the term that it
+    /// still has at `acted_at`.
+    fn stall_step(&self, stall: &Stall, acted_at: Nanos) -> Option<Step> {
         let timeline = self.timeline;
         let role_and_term_at =
             |time| timeline.state_at(stall.lane, time).map(|state| (state.role, state.term));
         let before_stall = role_and_term_at(stall.start)?;
         let after_stall = role_and_term_at(stall.end)?;
-        let when_sent = role_and_term_at(call.sent)?;
-        if after_stall == before_stall || after_stall != when_sent {
+        let when_acting = role_and_term_at(acted_at)?;
+        if after_stall == before_stall || after_stall != when_acting {
             return None;
         }
 

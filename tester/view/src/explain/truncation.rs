@@ -6,7 +6,8 @@
 //!                                               S0 had a log up to 3, and cuts it back to 2
 //! ```
 //!
-//! Correct followers do both (Figure 2, AppendEntries), so neither step blames the server.
+//! Correct followers do both (Figure 2, AppendEntries), so neither step blames the server. A cut
+//! comes with the request that has caused it, because a late one must not shorten the log.
 
 use std::collections::BTreeMap;
 
@@ -109,6 +110,7 @@ impl Draft<'_> {
             "had a log up to {}, and cuts it back to {}",
             before.last.index, after.last.index
         );
+        self.add_cutting_request(weight, after.lane, after.time);
         self.add_action(weight, after.time, after.lane, &action);
     }
 

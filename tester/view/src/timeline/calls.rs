@@ -176,6 +176,24 @@ impl Timeline {
         })
     }
 
+    /// The request that a server was handling at `time`, or had just handled. Of several that
+    /// `is_wanted` accepts, it is the one whose handler has returned closest to that time.
+    pub(crate) fn request_in_progress(
+        &self,
+        server: Lane,
+        time: Nanos,
+        is_wanted: impl Fn(&Message<'_>) -> bool,
+    ) -> Option<Message<'_>> {
+        /// A server may show the effect of a handler this much later.
+        const SLACK: Nanos = crate::time::MILLISECOND;
+
+        let returned_at = |request: &Message<'_>| request.call.handled.unwrap_or(self.end);
+        self.messages_to(server)
+            .filter(|message| message.is_request() && message.arrived <= time)
+            .filter(|request| returned_at(request) + SLACK >= time && is_wanted(request))
+            .min_by_key(|request| returned_at(request).abs_diff(time))
+    }
+
     /// The last message in the trace that a node has received at or before `time`.
     pub(crate) fn last_received(&self, lane: Lane, time: Nanos) -> Option<Message<'_>> {
         self.last_received_of(lane, time, |_| true)

@@ -125,3 +125,12 @@ fn a_stall_before_an_earlier_request_is_no_step() {
     trace.send(AFTER_STALL, S0, S1, "AppendEntries T1").reply("no");
     explain_request_of_deposed_leader(trace).assert_omits("stalled");
 }
+
+#[test]
+fn a_stall_is_a_step_without_any_request_if_the_failing_server_has_changed_its_role_in_it() {
+    let trace = trace_with_stall(TEST_TASK, DURING_STALL);
+    explain_finding(&trace, &[S0]).assert_mentions("meanwhile S0 becomes a follower in T2");
+    explain_finding(&trace, &[S1]).assert_omits("stalled");
+
+    explain_finding(&trace_with_stall(TEST_TASK, AFTER_STALL), &[S0]).assert_omits("stalled");
+}

@@ -6,7 +6,7 @@
 
 use events::Service::SavedSnapshot;
 
-use super::{explain_assertion, explain_failure, explain_topic};
+use super::{explain_assertion, explain_failure, explain_topic, explain_violation};
 use crate::explain::Topic;
 use crate::synthetic::{MS, S0, S1, SECOND, Trace, follower, leader};
 
@@ -19,6 +19,22 @@ fn a_named_server_shows_what_its_log_has_lost() {
     let report = explain_assertion(&trace, "S0 is wrong");
     report.assert_step("S0 replaces entry 2 of T1 with an entry of T2");
     report.assert_step("S0 had a log up to 3, and cuts it back to 2");
+}
+
+/// The request that arrives next is innocent, although it is the last one before the failure.
+#[test]
+fn a_cut_comes_with_the_request_that_was_handled_at_that_moment() {
+    let mut trace = Trace::with_servers(2);
+    trace.show(SECOND, S1, leader(1).log(&[1, 1, 1]));
+    trace.show(SECOND, S0, follower(1).log(&[1, 1, 1]));
+    trace.send(9000 * MS, S1, S0, "AppendEntries {old}").reply("ok");
+    trace.show(9001 * MS, S0, follower(1).log(&[1]));
+    trace.send(9500 * MS, S1, S0, "AppendEntries {new}").reply("no");
+
+    let request =
+        "S0 handles a request from S1: AppendEntries {old}; the request was sent at 9.0000 s";
+    explain_assertion(&trace, "S0 is wrong").assert_step(request);
+    explain_violation(trace, S0, "log matching", Some(3)).assert_step(request);
 }
 
 /// This tells the reader whether the mistake is in saving the log or in truncating it.
