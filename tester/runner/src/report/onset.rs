@@ -33,6 +33,9 @@ use crate::settings::Backend;
 /// A run is stuck if it has made no progress for this long when it fails.
 const MIN_WAIT: Duration = Duration::from_secs(5);
 
+/// The number of the task that runs the body of the test.
+const ROOT_TASK: u64 = 0;
+
 /// How long the trace continues after the onset. The first length shows a few timeouts and
 /// elections. The second is for runs in which so many callers retry that the first costs too much.
 const RETRY_SPANS: [Duration; 2] = [Duration::from_secs(2), Duration::from_millis(100)];
@@ -52,17 +55,14 @@ pub(super) struct TracedOnset {
 }
 
 impl Onset {
-    /// Takes the time from the run's first finding or, after a timeout, from the oldest unanswered
-    /// operation on its `page`. `None` if the run is not known to be stuck.
+    /// Takes the time from the run's first finding or, after a timeout, from what the test was
+    /// waiting for. `None` if the run is not known to be stuck.
     pub(super) fn find(outcome: &Outcome, page: &view::Run) -> Option<Onset> {
         let evidence = evidence(outcome)?;
         let is_timeout = evidence.is_over_time || evidence.topics.contains(&Topic::LongestWait);
         let (time, noticed_at) = match outcome.notes().first_finding() {
             Some(finding) => (finding.stuck_since?, finding.seen_at),
-            None if is_timeout => {
-                let unanswered = page.ops.iter().filter(|op| op.returned.is_none());
-                (Duration::from_nanos(unanswered.map(|op| op.call).min()?), outcome.time)
-            }
+            None if is_timeout => (start_of_wait(outcome, page)?, outcome.time),
             None => return None,
         };
         (noticed_at.saturating_sub(time) >= MIN_WAIT).then_some(Onset { time, evidence })
@@ -123,6 +123,24 @@ impl Onset {
         }
         explanation
     }
+}
+
+/// When a run that has timed out began to wait, which is the call of the oldest unanswered
+/// operation on its `page`. A test without a history, such as one of rsm, has the last wait of its
+/// own task instead. If that task polls, the time is that of the test's last fault or check.
+fn start_of_wait(outcome: &Outcome, page: &view::Run) -> Option<Duration> {
+    let unanswered = page.ops.iter().filter(|op| op.returned.is_none());
+    if let Some(called_at) = unanswered.map(|op| op.call).min() {
+        return Some(Duration::from_nanos(called_at));
+    }
+
+    let is_long_ago = |time: &Duration| *time + MIN_WAIT <= outcome.time;
+    let root = outcome.failure.as_ref()?.tasks.iter().find(|task| task.number == ROOT_TASK)?;
+    if is_long_ago(&root.since) {
+        return Some(root.since);
+    }
+    let annotated = page.annotations.iter().map(|item| Duration::from_nanos(item.start));
+    annotated.filter(is_long_ago).max()
 }
 
 /// Says which part the log has of a run that was cut short at `end`.

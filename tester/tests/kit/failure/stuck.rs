@@ -64,6 +64,41 @@ fn a_trace_that_has_lost_the_onset_still_tells_the_end() {
     assert_contains(end, "out of budget: the log covers only 0.0 to 3.0 s");
 }
 
+/// Without any operation in a history, a server stops at second 10, and the test waits in `hang`.
+fn report_of_hang(name: &'static str, hang: fn()) -> String {
+    let judgement = run_test(name, move || {
+        let cluster = kv_cluster(Delivery::Reliable, Flaw::None);
+        labrt::sleep(10 * SECOND);
+        cluster.group(0).shutdown();
+        labrt::after(30 * SECOND, || send_messages(TOO_MANY_MESSAGES));
+        hang();
+    });
+    judgement.text
+}
+
+#[test]
+fn a_run_without_a_history_is_traced_until_the_test_began_to_wait() {
+    let report = report_of_hang("stuck_waiting", || {
+        labrt::sleep(SECOND);
+        labrt::sleep(1000 * SECOND);
+    });
+
+    assert_contains(&report, "how the run got stuck:");
+    assert_contains(&report, "out of budget: the log covers only 0.0 to 13.0 s");
+}
+
+#[test]
+fn a_test_that_polls_in_vain_is_traced_until_its_last_fault() {
+    let report = report_of_hang("stuck_polling", || {
+        loop {
+            labrt::sleep(SECOND);
+        }
+    });
+
+    assert_contains(&report, "how the run got stuck:");
+    assert_contains(&report, "out of budget: the log covers only 0.0 to 12.0 s");
+}
+
 /// Fails at second 60 with a finding that is stuck since second 1. Its retries come at `load_at`.
 fn fail_with_finding(load_at: Duration) {
     labrt::after(load_at, || send_messages(TOO_MANY_MESSAGES));
