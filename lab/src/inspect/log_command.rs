@@ -60,7 +60,7 @@ pub struct LogArgs {
     /// Print this trace instead of the trace of a test
     #[arg(long)]
     file: Option<PathBuf>,
-    /// The topics to print, with commas; default: all but rpc and mark
+    /// The topics to print, with commas; default: all but mark
     #[arg(long, value_delimiter = ',', value_enum)]
     topics: Vec<Topic>,
     /// The nodes to print, such as S0,S2 or server-1-0; default: all
@@ -87,7 +87,7 @@ pub struct LogArgs {
 const DEFAULT_WIDTH: usize = 160;
 
 const DEFAULT_TOPICS: &[Topic] =
-    &[Topic::Election, Topic::Append, Topic::Snapshot, Topic::Kv, Topic::Fault];
+    &[Topic::Election, Topic::Append, Topic::Snapshot, Topic::Rpc, Topic::Kv, Topic::Fault];
 
 impl LogArgs {
     /// What to print and how, with defaults for the options that are not given.

@@ -128,6 +128,26 @@ fn a_replay_that_crashes_still_has_a_log() {
     assert!(log.contains(" INFO test bad: true\n"), "{log}");
 }
 
+/// The guides send students to a plain `lab log` to see their RPCs.
+#[test]
+fn a_log_shows_rpcs_unless_other_topics_are_chosen() {
+    let sent = json!({
+        "from": "server-0-0", "to": "server-0-1", "service": "Raft", "method": "RequestVote",
+        "bytes": 9, "fate": "delivered",
+    });
+    let event = json!({ "rpc": { "call": 1, "what": { "sent": sent } } });
+    let trace = tempfile::NamedTempFile::new().unwrap();
+    let record = json!({ "t": 0, "node": "server-0-0", "event": event });
+    std::fs::write(&trace, format!("{record}\n")).unwrap();
+
+    let log = |options: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_lab"));
+        text(&command.args(["log", "--file"]).arg(trace.path()).args(options).output().unwrap())
+    };
+    assert!(log(&[]).contains("Raft.RequestVote"), "{}", log(&[]));
+    assert!(!log(&["--topics", "election"]).contains("Raft.RequestVote"));
+}
+
 /// If a run has no trace yet, it is repeated for its log. Only the requested output is printed.
 #[test]
 fn a_log_in_columns() {
