@@ -151,6 +151,13 @@ impl Finding {
         self.about(Topic::RaceAt(store.to_string()))
     }
 
+    /// Adds a step with the first request that `from` has sent at or after this [time](run_time).
+    #[doc(hidden)]
+    pub fn next_call(mut self, time: Duration, from: impl fmt::Display) -> Finding {
+        self.facts = self.facts.next_call(time, from);
+        self
+    }
+
     /// Adds a step with the last request of `from` that `to` has handled, and its reply.
     #[doc(hidden)]
     pub fn last_call(mut self, from: impl fmt::Display, to: impl fmt::Display) -> Finding {

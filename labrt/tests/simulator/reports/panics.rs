@@ -78,11 +78,14 @@ fn an_index_out_of_range_after_a_snapshot_is_explained() {
     const HINT: &str = "; server-3 has saved a snapshot\nhint: ";
     let past_the_end = |log: &[u8]| log[1];
     let before_the_start = |log: &[u8]| log[log.len() - 2];
+    let negative = |log: &[u8]| log[(log.len() as i64 - 9) as usize];
 
     let message = message_of_bad_read(Some(b"state".to_vec()), past_the_end);
     assert_contains(&message, &format!("{HINT}is the snapshot's index"));
-    let message = message_of_bad_read(Some(b"state".to_vec()), before_the_start);
-    assert_contains(&message, &format!("{HINT}does the index lie before"));
+    for read in [before_the_start, negative] {
+        let message = message_of_bad_read(Some(b"state".to_vec()), read);
+        assert_contains(&message, &format!("{HINT}does the index lie before"));
+    }
 
     // There is no hint without a snapshot, and an empty one counts as none.
     assert!(!message_of_bad_read(None, past_the_end).contains(HINT));
