@@ -47,8 +47,9 @@ pub(super) const DANGEROUS_MODULES: [&str; 5] = ["env", "io", "panic", "process"
 /// The parts of labrt that submissions may use.
 const ALLOWED_IN_LABRT: &str = "\
     Condvar CrashError Instant JoinError JoinHandle Mutex MutexGuard Node \
-    Persister Record Rng StoredSnapshot Write WriteError after channel is_simulated marks now \
-    oneshot random_bool random_range random_u64 rng sleep sleep_until spawn spawn_named yield_now";
+    Persister Record Rng StoredSnapshot Write WriteError after channel is_simulated later marks \
+    now oneshot random_bool random_range random_u64 rng sleep sleep_until spawn spawn_named \
+    yield_now";
 
 /// Immutable types, which servers may share, and the keywords that can occur in their declarations.
 pub(super) const IMMUTABLE_TYPES: &str = "\

@@ -31,6 +31,7 @@ fn ordinary_code_is_allowed() {
         fn f<T: 'static>(path: &str, env: u32) -> std::fmt::Result {
             let path = "x"; std::mem::take(&mut vec![1]); log.include(env);
             labrt::spawn(move || labrt::sleep(Duration::from_millis(1)));
+            labrt::later(Duration::ZERO, || {});
             disk.write(labrt::Write { append: vec![labrt::Record::from(bytes)], ..empty });
             let time = 3; let größe = time as f64;
             println!("see std::process::exit"); io::stderr().flush(); Ok(())
