@@ -305,3 +305,14 @@ fn the_first_build_changes_no_file() {
     assert_eq!(repo.git(&["status", "--short"]), "");
     repo.remove();
 }
+
+/// An editor passes cargo a runner of its own, and cargo refuses a second one.
+#[test]
+fn the_settings_for_editors_are_those_for_a_debugger_without_its_runner() {
+    let plan = crate::plans::plan(Track::Course, "3", None);
+    let settings = |path: &str| plan.files[Path::new(path)].text().parse::<toml::Table>().unwrap();
+
+    let mut for_debugger = settings(".cargo/debug.toml");
+    assert!(for_debugger.remove("target").is_some());
+    assert_eq!(settings(".cargo/editor.toml"), for_debugger);
+}
