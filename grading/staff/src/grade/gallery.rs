@@ -110,7 +110,7 @@ fn is_graded(bug: &Bug, grade_file: &GradeFile) -> bool {
     }
     PARTS
         .iter()
-        .filter(|part| grade_file.items.iter().any(|item| item.tests == part.name))
+        .filter(|part| grade_file.items.iter().any(|item| item.pattern() == part.name))
         .any(|part| bug.tests.iter().any(|package| part.packages.contains(&package.as_str())))
 }
 
@@ -125,7 +125,8 @@ impl<'a> Losses<'a> {
     fn of(report: &'a Report, expected_part: Option<&'a str>) -> Self {
         let lost = report.tests.iter().filter(|test| test.points < test.max_points);
         let parts: BTreeSet<&str> = lost.map(|test| test.part.as_str()).collect();
-        let missed_part = expected_part.filter(|part| !parts.contains(part));
+        let missed_part = expected_part
+            .filter(|expected| !parts.iter().any(|part| part.eq_ignore_ascii_case(expected)));
         Losses { parts, missed_part }
     }
 

@@ -78,7 +78,8 @@ fn has_task_of(part: &Part, source: &str) -> bool {
 /// Whether an item may select tests of `part`. `3c` and `figure8_3c` name their part, whereas
 /// `snapshot` may match tests of any of the `labs`.
 fn may_select(item: &Item, part: &Part, labs: &[&'static Part]) -> bool {
-    let named = PARTS.iter().find(|part| part.name == item.tests).or(parts::of_test(&item.tests));
+    let pattern = item.pattern();
+    let named = PARTS.iter().find(|part| part.name == pattern).or(parts::of_test(&pattern));
     match named {
         Some(named) if labs.contains(&named) => named == part,
         _ => true,
