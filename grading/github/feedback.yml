@@ -4,6 +4,9 @@ name: Tests
 on: [push, workflow_dispatch]
 permissions:
   contents: read
+env:
+  # The parts of this assignment, such as 4 or 3a-3b. The workflow fails until staff fill them in.
+  PARTS: ''
 jobs:
   tests:
     runs-on: ubuntu-latest
@@ -16,5 +19,5 @@ jobs:
             ~/.cargo/registry
             target
           key: labs-${{ hashFiles('Cargo.lock') }}
-      - name: 3A, 20 seeds
-        run: cargo lab test 3a --seeds 20
+      - name: Test under 20 seeds
+        run: cargo lab test "${PARTS:?name the parts of the assignment in this workflow}" --seeds 20
