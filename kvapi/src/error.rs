@@ -30,6 +30,9 @@ pub enum Error {
     /// The key is absent. For a Put: the key is absent, and the version in the request is not 0.
     NoKey,
     /// The key has another version than the Put names. Get the key again, then decide.
+    ///
+    /// From a clerk, it means that the Put has had no effect. That assumes a network that never
+    /// duplicates a request, because a copy that the clerk knows nothing of could have succeeded.
     Version,
     /// A server has rejected a retry of the Put, and an earlier copy may have been executed; at
     /// most one was. Get the key to find out. A call without an answer ends with `TimedOut`.
