@@ -17,7 +17,7 @@ use rsm::Snapshot as _;
 
 use super::wait_until;
 use crate::disturbed::Disturbance;
-use crate::processes::{Cluster, Program, id_of};
+use crate::processes::{Cluster, Program, followers_of, id_of};
 use crate::writers::{StopSignal, Writers};
 
 const CLIENTS: u32 = 16;
@@ -127,7 +127,18 @@ fn check_backup(backup: &Store, claims: &Claims, stored: &Store) {
     }
 }
 
-/// Fails the leader's disk after `delay`. Returns the numbers of winners and backups checked.
+/// Lets the followers' disks hang for a moment, so that many entries are then committed at once.
+fn commit_a_backlog(cluster: &Cluster, leader: usize) {
+    for hangs in [true, false] {
+        labrt::sleep(Duration::from_millis(400));
+        for follower in followers_of(leader) {
+            cluster.disturb(follower, Disturbance::Hanging(hangs));
+        }
+    }
+}
+
+/// Fails the leader's disk `delay` after a backlog has formed. Returns the numbers of winners and
+/// backups checked.
 fn fail_leaders_disk(delay: Duration) -> (usize, usize) {
     /// A backup can only show a gap if it was still in progress at the failure.
     const CHECKED_BACKUPS: usize = 2;
@@ -137,6 +148,7 @@ fn fail_leaders_disk(delay: Duration) -> (usize, usize) {
     let backups = start_backups(&cluster, leader);
     let clients = start_clients(cluster.address(leader));
 
+    commit_a_backlog(&cluster, leader);
     labrt::sleep(delay);
     cluster.disturb(leader, Disturbance::Failing(1));
     wait_until("the exit of the server", || !cluster.is_running(leader));
@@ -160,7 +172,7 @@ fn fail_leaders_disk(delay: Duration) -> (usize, usize) {
 fn a_leader_whose_disk_fails_hands_out_nothing_wrong() {
     let (mut winners, mut backups) = (0, 0);
     for run in 0..crate::number_from_env("CLUSTER_RUNS").unwrap_or(5) {
-        let checked = fail_leaders_disk(Duration::from_millis(400 + run % 10 * 10));
+        let checked = fail_leaders_disk(Duration::from_millis(10 + run % 5 * 20));
         winners += checked.0;
         backups += checked.1;
     }
