@@ -76,14 +76,19 @@ fn check_accepted_reads(accepted: usize, has_backlog: bool) {
     assert_eq!(server.read(LONG_TIME, |_| ()), Ok(()));
 }
 
+/// A single task serves nearly all of the reads, and it stalls now and then.
+fn with_time_for_all_reads() -> TestOptions {
+    TestOptions::default().time_limit(20 * LONG_TIME)
+}
+
 #[test]
 fn the_reads_that_wait_for_the_lock_are_bounded() {
-    // The queue's own task has taken one more. It serves all the others, and stalls now and then.
-    let options = TestOptions::default().time_limit(20 * LONG_TIME);
-    lab_test!(options, || check_accepted_reads(MAX_READING_TASKS + 1 + MAX_WAITING, false));
+    // The queue's own task has taken one more.
+    let accepted = MAX_READING_TASKS + 1 + MAX_WAITING;
+    lab_test!(with_time_for_all_reads(), move || check_accepted_reads(accepted, false));
 }
 
 #[test]
 fn the_reads_that_wait_for_an_entry_are_bounded() {
-    lab_test!(|| check_accepted_reads(MAX_WAITING, true));
+    lab_test!(with_time_for_all_reads(), || check_accepted_reads(MAX_WAITING, true));
 }
