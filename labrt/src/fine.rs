@@ -1,4 +1,4 @@
-//! The *fine mode* of the simulator, in which the library's own tests interleave tasks as threads do.
+//! The *fine mode* of the simulator, in which the library's tests interleave tasks as threads do.
 //!
 //! Normally, a task is switched out only at locks, waits and I/O, and is never delayed while it
 //! holds a lock. That keeps the labs fast and fair, but hides races such as a loop of `try_recv`

@@ -119,7 +119,7 @@ impl LockState {
         }
     }
 
-    /// [`on_release`](LockState::on_release) for a task that goes on, rather than waits. The fine mode
+    /// [`on_release`](LockState::on_release) for a task that does not go on to wait. The fine mode
     /// has a point afterwards, which belongs to the line that has taken the lock.
     pub(super) fn on_unlock(&self) {
         if !fine::is_on() {

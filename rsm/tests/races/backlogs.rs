@@ -36,7 +36,7 @@ enum Event {
     Snapshot,
 }
 
-/// For how long the machine sleeps in each request of the backlog. Without a sleep, it receives most
+/// How long the machine sleeps in each request of the backlog. Without a sleep, it receives most
 /// often, but only a thread that wakes up can interrupt another on the same core. A longer sleep
 /// makes the backlog last until a snapshot has arrived.
 fn draw_request_micros(event: Event) -> u64 {

@@ -1,7 +1,7 @@
 //! Tests that aim at races in raft and rsm which the labs' tests cannot see.
 //!
 //! Each scenario runs in [the simulator's fine mode](labrt::fine), which interleaves tasks as
-//! threads do, and on real threads, which also have what that mode lacks. Unlike in the labs' tests,
+//! threads do, and on real threads, which have what that mode lacks. Unlike in the labs' tests,
 //! a stopped server keeps its connections and its disk, so whatever it still does is seen.
 //!
 //! | module | subject |
