@@ -8,6 +8,7 @@
 //! |---|---|---|
 //! | `rpcs` | handlers, callbacks and messages of labrpc | one call |
 //! | `calls` | callbacks, reads, requests and replies of raft and rsm | one call |
+//! | `served` | reads and answers of `serve` and `serve_read` | one call |
 //! | `queries` | queries, and the values of services with sessions | one call |
 //! | `machines` | the machine's own methods | the server |
 //! | `equipment` | a transport, a medium or a directory | the server |
@@ -21,4 +22,5 @@ mod logs;
 mod machines;
 mod queries;
 mod rpcs;
+mod served;
 mod support;
