@@ -177,3 +177,29 @@ fn watch_the_leadership_move() {
 fn no_two_servers_claim_one_term() {
     in_fine_mode!(20, watch_the_leadership_move);
 }
+
+/// A drop leaves the rest of the stop to a brief task, but on threads those share a few workers,
+/// which slow reads of any group in the process can occupy.
+#[test]
+fn a_dropped_server_stops_while_all_workers_are_busy_on_threads() {
+    /// More than any machine has processors.
+    const SLOW_TASKS: usize = 1024;
+
+    let group = labrpc::Group::new(1);
+    let host = &group.hosts()[0];
+    let (peers, me, persister) = (host.peers(), host.index(), host.disk());
+    let options = raft::Options { peers, me, persister, tuning: Default::default() };
+    let (raft, applied) = raft::Raft::start(options).unwrap();
+
+    // No other worker steps in for a task that waits outside labrt.
+    let gate = Arc::new(parking_lot::Mutex::new(()));
+    let _closed = gate.lock();
+    for _ in 0..SLOW_TASKS {
+        let gate = Arc::clone(&gate);
+        labrt::Node::current().spawn_brief("slow", move || drop(gate.lock()));
+    }
+    drop(raft);
+
+    let outcome = applied.recv_timeout(WAIT_LIMIT).map(drop);
+    assert_eq!(outcome, Err(channel::RecvTimeoutError::Disconnected));
+}
