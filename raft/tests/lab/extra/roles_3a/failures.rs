@@ -222,10 +222,10 @@ impl Kill {
         Findings::of_run().fail(finding);
     }
 
-    /// Fails the test because the survivor has got a request from the killed `follower`.
+    /// Fails the test because the killed `follower` has sent a request.
     pub fn report_request(self, follower: usize) {
         let Kill { survivor, killed_at, .. } = self;
-        let observed = format!("S{follower} has sent S{survivor} a request after it was killed");
+        let observed = format!("S{follower} has sent a request after it was killed");
         let finding = Finding::new("a killed server does nothing more", observed)
             .not_safety()
             .servers([follower, survivor])
