@@ -10,7 +10,7 @@ use runner::Finding;
 use crate::run_time;
 
 /// A clerk may give up this early, instead of pausing beyond its deadline.
-const EARLY_MARGIN: Duration = Duration::from_millis(200);
+pub(super) const EARLY_MARGIN: Duration = Duration::from_millis(200);
 
 /// The finding for a `call` that has just returned `TimedOut`, if that is too early. The clerk on
 /// `node` made it at the [`run_time`] `began_at`, and still has `time_left` until its deadline.
