@@ -1,0 +1,145 @@
+//! Panics in the trial decoding with which a server makes sure that builds up to release 0.1.5 can
+//! read a message. Only types with a shallow fingerprint get that trial.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+use labgob::{Fingerprint, NO_LIMIT, NewFields};
+use labrpc::{CallError, Caller, Method, Responder, Server, Service};
+use labrt::{channel, oneshot};
+use rsm::{StateMachine, SubmitError};
+use serde::{Deserialize, Serialize};
+
+use crate::fragile::start;
+use crate::support::{TIMEOUT, assert_logged, new_group, wait_until};
+
+/// A key that rejects made-up values, as a `Uuid` does. A map with it has a shallow fingerprint.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+struct Key(String);
+
+thread_local! {
+    /// If set, the key "anna" panics after so many more decodings on this thread.
+    static FUSE: Cell<Option<u32>> = const { Cell::new(None) };
+}
+
+impl TryFrom<String> for Key {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Key, &'static str> {
+        if text != "anna" {
+            return Err("unknown");
+        }
+        if let Some(decodings) = FUSE.take() {
+            assert!(decodings > 0, "the fuse has blown");
+            FUSE.set(Some(decodings - 1));
+        }
+        Ok(Key(text))
+    }
+}
+
+/// Lets each decoding that `act` does on this thread panic in turn, and returns what came of that.
+fn blow_each_decoding<R>(act: impl Fn() -> R) -> Vec<R> {
+    let attempt = |decodings| {
+        FUSE.set(Some(decodings));
+        let outcome = act();
+        FUSE.take().is_none().then_some(outcome)
+    };
+    let outcomes: Vec<R> = (0..).map_while(attempt).collect();
+    assert!(!outcomes.is_empty(), "nothing was decoded");
+    outcomes
+}
+
+type Accounts = BTreeMap<Key, u8>;
+
+fn accounts() -> Accounts {
+    BTreeMap::from([(Key("anna".to_owned()), 1)])
+}
+
+// ---- replies ----
+
+struct Fetch;
+
+impl Method for Fetch {
+    const SERVICE: &'static str = "Test";
+    const METHOD: &'static str = "Fetch";
+    type Args = ();
+    type Reply = Accounts;
+}
+
+struct EarlyCaller(oneshot::Sender<Result<Vec<u8>, CallError>>);
+
+impl Caller for EarlyCaller {
+    fn answer(self: Box<Self>, outcome: Result<Vec<u8>, CallError>) {
+        self.0.send(outcome).unwrap();
+    }
+
+    fn is_awaited(&self) -> bool {
+        true
+    }
+
+    fn may_be_early_build(&self) -> bool {
+        true
+    }
+}
+
+#[test]
+fn a_reply_that_panics_in_its_trial_gets_the_usual_encoding() {
+    new_group(0);
+    let (sender, responders) = channel::unbounded();
+    let hand_over = move |(), responder: Responder<Fetch>| sender.send(responder).unwrap();
+    let server = Server::new().add(Service::new("Test").deferred_method::<Fetch>(hand_over));
+
+    let replies = blow_each_decoding(|| {
+        let (caller, reply) = oneshot::channel();
+        server.serve("Test", "Fetch", labgob::encode(&()).unwrap(), Box::new(EarlyCaller(caller)));
+        responders.recv_timeout(TIMEOUT).unwrap().respond(&accounts());
+        reply.recv_timeout(TIMEOUT).unwrap()
+    });
+
+    for reply in replies {
+        assert_eq!(reply, Ok(labgob::encode(&accounts()).unwrap()));
+    }
+    assert_logged(&["the `Deserialize` of", "the fuse has blown"]);
+}
+
+// ---- requests ----
+
+#[derive(Default, Serialize, Deserialize)]
+struct Sink;
+
+impl StateMachine for Sink {
+    type Request = Accounts;
+    type Reply = ();
+    const VERSION: u32 = 1;
+
+    fn do_op(&mut self, _: Accounts) {}
+}
+
+#[derive(Serialize, Deserialize)]
+struct OperationId(u64);
+
+/// A request in the log, as all builds write it.
+#[derive(Serialize, Deserialize)]
+struct Operation {
+    id: OperationId,
+    request: Accounts,
+}
+
+#[test]
+fn a_request_that_panics_in_its_trial_is_refused() {
+    let group = new_group(1);
+    let server = start(&group.hosts()[0], Sink);
+    let shallow = Fingerprint::shallow_of::<Operation>().unwrap();
+    let operation = Operation { id: OperationId(1), request: accounts() };
+    let command = labgob::encode_as(&operation, shallow, NewFields::Drop, NO_LIMIT).unwrap();
+    wait_until("the log has an early build's entry", || {
+        server.raft().propose(command.clone()).is_ok()
+    });
+
+    for outcome in blow_each_decoding(|| server.submit_within(TIMEOUT, accounts())) {
+        let Err(SubmitError::Encode(cause)) = outcome else { panic!("{outcome:?}") };
+        assert!(cause.to_string().contains("the fuse has blown"), "{cause}");
+    }
+    assert_eq!(server.submit_within(TIMEOUT, accounts()), Ok(()));
+}
