@@ -44,6 +44,6 @@ fn catch(origin: &dyn Display, body: &mut dyn FnMut()) -> Result<(), String> {
     let message = sim::panic_text(&*payload).unwrap_or_else(|| "no message".to_owned());
     sim::drop_payload(payload);
 
-    log::error!(target: "panic", "{origin} has panicked, which affects only its own call: {message}");
+    log::error!(target: "panic", "{origin} has panicked: {message}");
     Err(message)
 }

@@ -12,6 +12,7 @@ use crate::support::{Bomb, TIMEOUT, assert_logged, count_logged, new_group, wait
 const OF_A_REQUEST: &str = "the callback of a request";
 const OF_RAFT: &str = "a callback of `read_index_then` or `on_new_term`";
 const DESTRUCTOR: &str = "the destructor of";
+const QUEUED_PROPOSAL: &str = "the proposal of a queued request";
 
 const SHORT_TIMEOUT: Duration = Duration::from_millis(30);
 
@@ -63,6 +64,19 @@ fn the_callback_of_a_reply_may_panic() {
         assert_logged(&[OF_A_REQUEST, message]);
         assert_eq!(count_logged(&["the machine panicked", message]), 0);
     }
+}
+
+/// The panic hook of a daemon would otherwise tell the operator to correct the state machine.
+#[test]
+fn a_callback_does_not_count_as_the_execution_of_its_entry() {
+    let group = new_group(1);
+    let server = start_alone(&group);
+    let (sender, entry) = labrt::oneshot::channel();
+    let report = move |_| sender.send(Rsm::<Fragile>::entry_in_progress()).unwrap();
+
+    server.submit_then(None, Request::default(), report);
+
+    assert_eq!(entry.recv_timeout(TIMEOUT), Ok(None));
 }
 
 #[test]
@@ -227,7 +241,7 @@ fn a_request_that_has_waited_for_admission_may_panic() {
     let mut successes = [(); 4].map(|()| successes.recv_timeout(TIMEOUT).unwrap());
     successes.sort_unstable();
     assert_eq!(successes, [(0, true), (1, false), (2, true), (3, true)]);
-    assert_logged(&[DESTRUCTOR, "queue 1"]);
+    assert_logged(&[QUEUED_PROPOSAL, "queue 1"]);
     assert_serves(&server);
 }
 
@@ -259,7 +273,7 @@ fn a_request_that_has_waited_for_an_upgrade_may_panic() {
     let unencodable = Request::with_trap("Serialize in an upgrade");
     assert!(matches!(server.submit_within(TIMEOUT, unencodable), Err(SubmitError::Encode(_))));
     assert!(server.submit_within(TIMEOUT, Request::default()).is_ok());
-    assert_logged(&[DESTRUCTOR, "upgrade 1"]);
+    assert_logged(&[QUEUED_PROPOSAL, "upgrade 1"]);
 }
 
 /// A follower drops every reply.

@@ -10,7 +10,7 @@ use raft::{Change, Directory, ServerId};
 use rsm::{Options, Rsm};
 
 use crate::fragile::{Fragile, Request, commit, options, start, start_with};
-use crate::support::{TIMEOUT, Trap, assert_logged, new_group, wait_until};
+use crate::support::{TIMEOUT, Trap, assert_logged, count_logged, new_group, wait_until};
 
 /// Keeps the group busy until the `victim` has stopped.
 #[track_caller]
@@ -68,6 +68,7 @@ fn a_panic_in_the_transport_of_an_upgrade_stops_the_server() {
         })
     });
     assert_logged(&["a failed announcement", "transport of an upgrade"]);
+    assert_eq!(count_logged(&["the machine", "transport of an upgrade"]), 0);
 }
 
 /// A medium that keeps nothing, and panics in the method with which its trap begins. A start

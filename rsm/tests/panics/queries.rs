@@ -156,7 +156,7 @@ fn the_destructor_of_a_waiting_query_or_of_an_answer_may_panic() {
     fixture.wait("", "Drop of answer 2").unwrap();
 
     for message in ["Drop of a query", "Drop of answer 1", "Drop of answer 2"] {
-        assert_logged(&["only its own call", message]);
+        assert_logged(&["has panicked", message]);
     }
     fixture.assert_serves();
 }
