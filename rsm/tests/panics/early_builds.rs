@@ -5,9 +5,9 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use labgob::{Fingerprint, NO_LIMIT, NewFields};
-use labrpc::{CallError, Caller, Method, Responder, Server, Service};
+use labrpc::{CallError, Caller, Group, Method, Responder, Server, Service};
 use labrt::{channel, oneshot};
-use rsm::{StateMachine, SubmitError};
+use rsm::{Rsm, StateMachine, SubmitError};
 use serde::{Deserialize, Serialize};
 
 use crate::fragile::start;
@@ -39,10 +39,12 @@ impl TryFrom<String> for Key {
 }
 
 /// Lets each decoding that `act` does on this thread panic in turn, and returns what came of that.
-fn blow_each_decoding<R>(act: impl Fn() -> R) -> Vec<R> {
+/// Each attempt gets a new value from `prepare`.
+fn blow_each_decoding<P, R>(prepare: impl Fn() -> P, act: impl Fn(P) -> R) -> Vec<R> {
     let attempt = |decodings| {
+        let prepared = prepare();
         FUSE.set(Some(decodings));
-        let outcome = act();
+        let outcome = act(prepared);
         FUSE.take().is_none().then_some(outcome)
     };
     let outcomes: Vec<R> = (0..).map_while(attempt).collect();
@@ -90,8 +92,7 @@ fn a_reply_that_panics_in_its_trial_gets_the_usual_encoding() {
     let hand_over = move |(), responder: Responder<Fetch>| sender.send(responder).unwrap();
     let server = Server::new().add(Service::new("Test").deferred_method::<Fetch>(hand_over));
 
-    let replies = blow_each_decoding(|| {
-        let (caller, reply) = oneshot::channel();
+    let replies = blow_each_decoding(oneshot::channel, |(caller, reply)| {
         server.serve("Test", "Fetch", labgob::encode(&()).unwrap(), Box::new(EarlyCaller(caller)));
         responders.recv_timeout(TIMEOUT).unwrap().respond(&accounts());
         reply.recv_timeout(TIMEOUT).unwrap()
@@ -126,8 +127,8 @@ struct Operation {
     request: Accounts,
 }
 
-#[test]
-fn a_request_that_panics_in_its_trial_is_refused() {
+/// Starts a group of one, whose last entry is an early build's. Its first request upgrades it.
+fn start_after_early_build() -> (Group, Rsm<Sink>) {
     let group = new_group(1);
     let server = start(&group.hosts()[0], Sink);
     let shallow = Fingerprint::shallow_of::<Operation>().unwrap();
@@ -136,10 +137,19 @@ fn a_request_that_panics_in_its_trial_is_refused() {
     wait_until("the log has an early build's entry", || {
         server.raft().propose(command.clone()).is_ok()
     });
+    (group, server)
+}
 
-    for outcome in blow_each_decoding(|| server.submit_within(TIMEOUT, accounts())) {
+#[test]
+fn a_request_that_panics_in_its_trial_is_refused() {
+    let attempts = blow_each_decoding(start_after_early_build, |(group, server)| {
+        let outcome = server.submit_within(TIMEOUT, accounts());
+        (group, server, outcome)
+    });
+
+    for (_group, server, outcome) in attempts {
         let Err(SubmitError::Encode(cause)) = outcome else { panic!("{outcome:?}") };
         assert!(cause.to_string().contains("the fuse has blown"), "{cause}");
+        assert_eq!(server.submit_within(TIMEOUT, accounts()), Ok(()));
     }
-    assert_eq!(server.submit_within(TIMEOUT, accounts()), Ok(()));
 }
