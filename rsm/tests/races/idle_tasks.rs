@@ -93,3 +93,19 @@ fn admit_one_pair_after_another() {
 fn the_last_queued_request_is_admitted() {
     in_fine_mode!(20, admit_one_pair_after_another);
 }
+
+/// Each read needs the entry that the reader is just executing, and no other entry follows.
+fn read_behind_one_request_after_another() {
+    let servers = Servers::start(1, None);
+    let server = servers.get(servers.commit());
+    for _ in 0..TURNS {
+        server.submit_then(None, servers.probe(), drop);
+        assert_eq!(server.read(WAIT_LIMIT, |_| ()), Ok(()));
+    }
+    server.kill();
+}
+
+#[test]
+fn a_read_that_waits_for_the_last_entry_is_answered() {
+    in_fine_mode!(20, read_behind_one_request_after_another);
+}

@@ -178,6 +178,32 @@ fn no_two_servers_claim_one_term() {
     in_fine_mode!(20, watch_the_leadership_move);
 }
 
+/// Several clients ask for the only place in the window, which then stays taken.
+fn compete_for_admission() {
+    let servers = Servers::start(1, None);
+    let server = servers.get(servers.commit());
+    server.set_max_unexecuted(1);
+    let last_index = || server.raft().inspect(|node| node.last().index.get());
+
+    server.with_machine(|_| {
+        let before = last_index();
+        let clients = [(); 4].map(|()| {
+            let (server, claim) = (server.clone(), servers.probe());
+            labrt::spawn(move || server.submit_for_client(claim, drop))
+        });
+        for client in clients {
+            client.join().unwrap();
+        }
+        assert!(last_index() <= before + 1, "the window has admitted more than one request");
+    });
+    server.kill();
+}
+
+#[test]
+fn the_last_place_in_the_window_is_given_away_once() {
+    in_fine_mode!(50, compete_for_admission);
+}
+
 /// A drop leaves the rest of the stop to a brief task, but on threads those share a few workers,
 /// which slow reads of any group in the process can occupy.
 #[test]
