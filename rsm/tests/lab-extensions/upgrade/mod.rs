@@ -25,6 +25,10 @@ fn an_old_group_is_upgraded_and_its_data_is_protected() {
         let group = Group::start("Test: an old group is upgraded", Build::First);
         let sum = roll_out_second_build(&group);
 
+        // A request shares the verdict of the members with those that still wait before it, so
+        // without this pause it could be refused for the build that was just replaced.
+        labrt::sleep(Duration::from_secs(1));
+
         // The servers began to count additions at different times, but the announcement has reset
         // that field.
         assert_eq!(group.submit(Call::Read), Ok(sum));
