@@ -55,11 +55,8 @@ impl<const N: usize> Bits<N> {
     /// Combines two sets word by word.
     #[inline]
     fn combine(mut self, other: &Self, operator: impl Fn(u64, u64) -> u64) -> Self {
-        // The labs compile this without optimisation, where iterators would cost 2 % of lab 4C.
-        let mut index = 0;
-        while index < N {
-            self.words[index] = operator(self.words[index], other.words[index]);
-            index += 1;
+        for (word, other_word) in self.words.iter_mut().zip(&other.words) {
+            *word = operator(*word, *other_word);
         }
         self
     }
