@@ -122,7 +122,6 @@ pub use task::{JoinError, JoinHandle, spawn, spawn_at, spawn_named, yield_now};
 pub use time::{Instant, after, later, now, sleep, sleep_until};
 
 /// Whether the calling code runs in a simulation.
-#[inline]
 pub fn is_simulated() -> bool {
     sim::context() != sim::Context::Threads
 }

@@ -110,7 +110,6 @@ impl SubAssign<Duration> for Instant {
 }
 
 /// The current time, on the clock of the calling node.
-#[inline]
 #[track_caller]
 pub fn now() -> Instant {
     match sim::context() {

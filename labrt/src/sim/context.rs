@@ -30,7 +30,8 @@ thread_local! {
 }
 
 /// Whether the calling code runs on threads, in the simulator's scheduler or in a simulated task.
-#[inline]
+// This and its frequent callers, such as `now`, are not marked `#[inline]`. The labs' tests are
+// compiled without optimisation, where a copy of an access to a thread-local takes four calls.
 pub(crate) fn context() -> Context {
     CONTEXT.with(Cell::get)
 }

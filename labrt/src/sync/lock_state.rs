@@ -44,7 +44,6 @@ impl LockState {
 
     /// Records, for reports of hangs, that the calling task holds the lock. If the lock belongs to
     /// another simulation, that simulation fails.
-    #[inline]
     pub(super) fn record_holder(&self, at: Line) {
         let holder = match sim::current_run() {
             NO_RUN => Holder::ThreadTask(threads::task_number()).encode(),

@@ -25,7 +25,6 @@ const MAX_BLOCKING_CALLS_IN_UNWIND: u32 = 100_000;
 /// # Panics
 /// In a timer callback, because it has no stack on which to wait. In a task that was killed, this
 /// starts the unwinding.
-#[inline]
 #[track_caller]
 pub(crate) fn may_block() -> bool {
     match context() {
@@ -57,7 +56,6 @@ pub(crate) fn may_block() -> bool {
 ///
 /// Before this call, the caller must check [`may_block`], create `waiter` with
 /// [`World::begin_wait`], and store it where another task or a callback will wake it.
-#[inline]
 pub(crate) fn block(waiter: Waiter, wait: Wait, at: Line, deadline: Option<Instant>) -> bool {
     with_world(|world| world.block(waiter, wait, at, deadline));
     coroutine::suspend();
