@@ -4,6 +4,7 @@
 //! linearizable. The tests here run clerks against a single correct server, while [`verdicts`]
 //! tests the check itself.
 
+mod timeouts;
 mod verdicts;
 mod wrong_results;
 
