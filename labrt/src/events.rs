@@ -98,17 +98,6 @@ pub fn emit_about<E: Kind>(node: &Node, event: impl FnOnce() -> E) {
     }
 }
 
-/// Emits an event about `node`, if `event` returns one. This suits [`raft::Reporter`], which is
-/// given every state but returns an event only for a change.
-#[inline]
-pub fn emit_some<E: Kind>(node: &Node, event: impl FnOnce() -> Option<E>) {
-    if listening(E::PART)
-        && let Some(event) = event()
-    {
-        deliver(Some(node.shared_name()), event.into());
-    }
-}
-
 /// Gives an event to the sink of the run and to that of the process, as far as they want it.
 #[cold]
 fn deliver(about: Option<Arc<str>>, event: Event) {

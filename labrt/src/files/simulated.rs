@@ -69,7 +69,7 @@ impl SimFolder {
     /// kept running. Nothing is lost, but unsynced changes can still be lost in a later power cut.
     pub fn after_kill(&self) -> SimFolder {
         let state = self.state.lock().clone();
-        SimFolder::from_state(State { locks: BTreeSet::new(), planned: None, calls: 0, ..state })
+        SimFolder::from_state(State { locks: BTreeSet::new(), planned: None, ..state })
     }
 
     /// Deletes all files behind the back of the program, like `rm DIR/*` followed by `sync`. Open
@@ -114,11 +114,6 @@ impl SimFolder {
     /// The bytes by which the files can still grow. `u64::MAX` without a capacity.
     pub fn free_bytes(&self) -> u64 {
         self.state.lock().free_bytes()
-    }
-
-    /// The number of calls so far.
-    pub fn calls(&self) -> u64 {
-        self.state.lock().calls
     }
 
     /// How often [`Folder::open`] has been called.

@@ -15,8 +15,6 @@
 
 use std::time::Duration;
 
-use super::policy::Policy;
-
 /// Short random delays of tasks, as `docs/testing/simulator-rules.md` describes them.
 ///
 /// Pauses expose code that checks a condition under a lock, releases the lock, and then acts on the
@@ -114,8 +112,6 @@ pub struct Config {
     pub goes_on: bool,
     /// Whether [inspection callbacks](super::look_between_steps) are enabled. Default: off.
     pub looks: bool,
-    /// The policy that selects the next task. Default: all ready tasks have the same probability.
-    pub policy: Policy,
     /// Called on the thread that waits for the run, if the run seems to hang and the system cannot
     /// tell that from a busy machine. The text says what is known. Default: does nothing.
     #[doc(hidden)] // for the runner, which passes the text on to the user
@@ -141,7 +137,6 @@ impl Config {
             record: false,
             goes_on: false,
             looks: false,
-            policy: Policy::default(),
             on_suspected_hang: |_| {},
         }
     }
@@ -178,5 +173,4 @@ setters! {
     pauses: Pauses,
     record: bool,
     switches_at_once: u64,
-    policy: Policy,
 }

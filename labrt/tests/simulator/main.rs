@@ -14,7 +14,6 @@ mod memory;
 mod misuse;
 mod pauses;
 mod pitfalls;
-mod policy;
 mod replay;
 mod reports;
 mod run_state;

@@ -117,16 +117,6 @@ impl Marks {
         self.0 |= 1 << mark as u32;
     }
 
-    /// Whether the mark was reached.
-    pub fn contains(self, mark: Mark) -> bool {
-        self.0 & (1 << mark as u32) != 0
-    }
-
-    /// Whether no mark was reached.
-    pub fn is_empty(self) -> bool {
-        self.0 == 0
-    }
-
     /// The marks in the set, in order.
     pub fn iter(self) -> impl Iterator<Item = Mark> {
         let mut remaining = self.0;

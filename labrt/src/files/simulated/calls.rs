@@ -70,7 +70,6 @@ impl SimFolder {
             sim::switch_point(Location::caller());
         }
         let mut state = self.state.lock();
-        state.calls += 1;
         let fault = state.take_fault(kind);
 
         // A crash unwinds the calling task, whose destructors may use this directory, so the lock

@@ -27,8 +27,6 @@ pub(super) struct State {
     pub(super) unsynced_changes: Vec<Change>,
     /// The names of the locks that are held.
     pub(super) locks: BTreeSet<String>,
-    /// The number of calls to the directory and its files so far.
-    pub(super) calls: u64,
     pub(super) opens_for_writing: u64,
     pub(super) planned: Option<PlannedFault>,
     /// The maximum total size of all linked files, in bytes. `None` means no limit.

@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use super::World;
 use super::clock::VirtualTime;
 use crate::line::Line;
+use crate::sim::choices::{Random, master_rng};
 use crate::sim::ids::ROOT_TASK;
-use crate::sim::policy::{Random, master_rng};
 
 const NANOS_PER_MICRO: u64 = 1000;
 const NANOS_PER_MILLI: u64 = 1_000_000;

@@ -18,9 +18,9 @@ use rand::rngs::Xoshiro256PlusPlus;
 use super::World;
 use super::clock::NORMAL_RATE;
 use crate::line::Line;
+use crate::sim::choices::Random;
 use crate::sim::config::{Pauses, Stalls};
 use crate::sim::ids::{ROOT_TASK, TaskNumber};
-use crate::sim::policy::Random;
 use crate::time::saturating_nanos;
 
 const NANOS_PER_MICRO: u64 = 1000;
