@@ -1,7 +1,7 @@
 //! Calls to a method that the servers may not implement. The labs never need this file.
 //!
 //! A clerk normally treats "unknown method" like any other failure, and asks the next server. If no
-//! server has the method, it would do so until its deadline. The calls here give up earlier, but
+//! server has the method, it would do so until its deadline. The call here gives up sooner, but
 //! not at the first such error, because during a rolling upgrade only some servers have the method.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -17,38 +17,15 @@ use crate::{Answered, CallError, Failure, Method, Servers, Unanswered};
 const DENIALS_NEEDED: usize = 2;
 
 impl Servers {
-    /// Like [`ask_until`](Servers::ask_until), for a method that the servers may not implement. It
-    /// gives up once a majority has twice reported the method as unknown, unless any server has
-    /// replied to it. Use it only for read-only requests, because a server whose reply was lost may
-    /// have executed the request.
+    /// Like [`ask_until_with`](Servers::ask_until_with), for a method that the servers may not
+    /// implement. It gives up once a majority has twice reported the method as unknown, unless any
+    /// server has replied to it. Use it only for read-only requests, because a server whose reply
+    /// was lost may have executed the request.
     ///
     /// # Errors
     /// [`Unanswered::Rejected`] if the method is missing; otherwise the same as for `ask_until`.
-    pub fn ask_if_offered<G: Method, R>(
-        &self,
-        deadline: Instant,
-        args: &G::Args,
-        decide: impl FnMut(G::Reply) -> Option<R>,
-    ) -> Result<Answered<R>, Unanswered> {
-        Waiting::block(|waiting| self.ask_if_offered_with::<G, R>(waiting, deadline, args, decide))
-    }
-
-    /// [`ask_if_offered`](Servers::ask_if_offered) for a caller that blocks or polls.
     #[doc(hidden)] // for rsm's clerk
-    pub async fn ask_if_offered_with<G: Method, R>(
-        &self,
-        waiting: Waiting,
-        deadline: Instant,
-        args: &G::Args,
-        decide: impl FnMut(G::Reply) -> Option<R>,
-    ) -> Result<Answered<R>, Unanswered> {
-        self.ask_if_offered_from::<G, R>(FirstServer::Unconfirmed, waiting, deadline, args, decide)
-            .await
-    }
-
-    /// Like `ask_if_offered_with`, for a caller that may know more about the first server.
-    #[doc(hidden)] // for rsm's clerk
-    pub async fn ask_if_offered_from<G: Method, R>(
+    pub async fn ask_if_offered<G: Method, R>(
         &self,
         first_server: FirstServer,
         waiting: Waiting,
