@@ -1,6 +1,6 @@
 //! `make check-pins`: type-checks the code that depends on our sources but is not in the workspace.
 //!
-//! Planted bugs replace passages of the sources, and the solutions of earlier releases call private
+//! Planted bugs replace passages of the sources, and the solutions of the last release call private
 //! methods of raft-core. So a private rename can break them although the workspace compiles. This
 //! check reports that in seconds, and names the entry to correct. It only checks libraries, and
 //! runs no test. The generator of mutants quotes paths and statements, so it is checked too.
@@ -165,8 +165,9 @@ fn describe_solution_error(
     } else {
         format!("{}, in a handout with {}", file.display(), solution.folder)
     };
-    let advice = "\n  That solution is frozen: keep what it uses, at least under the old name.";
-    format!("{place}: {message}{}", if solution.is_frozen() { advice } else { "" })
+    let advice = "\n  Students have written such code, so keep what it uses, or see \
+                  maintenance/compat/README.md for a deliberate break.";
+    format!("{place}: {message}{}", if solution.is_released() { advice } else { "" })
 }
 
 // Telling their errors from those of the tree around them.
