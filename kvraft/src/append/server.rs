@@ -1,7 +1,6 @@
 //! The server of the append service. Gets and writes are passed to the replicated state machine. A
 //! third RPC returns the logical time, a count of writes, which clients need to open a session.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use kvapi::Error;
@@ -95,7 +94,7 @@ impl Replica<Machine> {
         });
         let service = rsm.serve_read::<Get>(self.reads(), service, |found| GetReply {
             outcome: match found {
-                Ok(value) => value.map(Arc::unwrap_or_clone).ok_or(Error::NoKey),
+                Ok(value) => value.map(String::from).ok_or(Error::NoKey),
                 Err(_) => Err(Error::WrongLeader),
             },
         });

@@ -14,7 +14,7 @@ use anyhow::{Result, bail};
 
 use super::built::{Binary, Built};
 use super::profiles::{OPTIMISED, QUICK};
-use super::project::{at_root, cargo, packages};
+use super::project::{at_root, cargo, packages, whole_workspace_options};
 use super::{Purpose, Selection, pgo};
 
 impl Selection {
@@ -48,9 +48,8 @@ impl Selection {
             return command;
         };
 
-        if !whole_workspace {
-            command.args(self.package_options());
-        }
+        let built = if whole_workspace { &Selection::Workspace } else { self };
+        command.args(built.package_options());
         command.args(["--test", "lab"]);
         if !for_sweep {
             for second_target in parts.iter().filter_map(|part| part.also) {
@@ -82,14 +81,15 @@ impl Selection {
         Built::by(command)
     }
 
-    /// The options `-p` for cargo. None for the whole workspace.
+    /// The options that make cargo select these packages.
     pub fn package_options(&self) -> Vec<String> {
         let mut packages: Vec<&str> = match self {
             Selection::Parts(parts) => {
                 parts.iter().flat_map(|part| part.packages).copied().collect()
             }
             Selection::Packages(packages) => packages.iter().map(String::as_str).collect(),
-            Selection::Workspace | Selection::Binary(_) => Vec::new(),
+            Selection::Workspace => return whole_workspace_options(),
+            Selection::Binary(_) => Vec::new(),
         };
         packages.sort_unstable();
         packages.dedup();

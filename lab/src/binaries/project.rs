@@ -41,6 +41,24 @@ pub(crate) fn packages() -> Result<Vec<Package>> {
     }
 }
 
+/// The options that make cargo select everything that a test of the whole workspace covers.
+///
+/// That is cargo's own choice, unless the manifest has `workspace.metadata.lab.test-all-except`,
+/// which selects all members but those that it lists.
+pub(super) fn whole_workspace_options() -> Vec<String> {
+    // If the manifest cannot be read, the command that gets these options will say why.
+    let Ok(metadata) = MetadataCommand::new().no_deps().exec() else { return Vec::new() };
+    let Some(excluded) = metadata.workspace_metadata["lab"]["test-all-except"].as_array() else {
+        return Vec::new();
+    };
+
+    let mut options = vec!["--workspace".to_owned()];
+    for package in excluded.iter().filter_map(|name| name.as_str()) {
+        options.push(format!("--exclude={package}"));
+    }
+    options
+}
+
 /// The folder of the workspace.
 pub fn workspace() -> Result<PathBuf> {
     let project = cargo()

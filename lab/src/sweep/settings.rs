@@ -12,8 +12,8 @@ use runner::ServerVariables;
 use serde::{Deserialize, Serialize};
 
 /// These only choose where files go, what else is built, and what commands print.
-const WITHOUT_EFFECT: [&str; 6] =
-    ["LAB_BUILD", "LAB_DRY_RUN", "LAB_MAKE", "LAB_MAY_SKIP", "LAB_PROGRAM", "LAB_RUNS"];
+const WITHOUT_EFFECT: [&str; 5] =
+    ["LAB_BUILD", "LAB_DRY_RUN", "LAB_MAKE", "LAB_MAY_SKIP", "LAB_RUNS"];
 
 const WORKER_TIMEOUT: &str = "--worker-timeout";
 const BINARY: &str = "--binary";

@@ -9,7 +9,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
-use std::sync::Arc;
 
 use labgob::Fingerprint;
 use serde::de::{Deserializer, Error as _, SeqAccess, Visitor};
@@ -148,7 +147,7 @@ fn primitives_and_containers_all_differ() {
 #[test]
 fn types_that_serde_does_not_distinguish_are_equal() {
     assert_eq!(Fingerprint::of::<Vec<u8>>(), Fingerprint::of::<VecDeque<u8>>());
-    assert_eq!(Fingerprint::of::<String>(), Fingerprint::of::<Arc<str>>());
+    assert_eq!(Fingerprint::of::<String>(), Fingerprint::of::<Box<str>>());
     assert_eq!(Fingerprint::of::<u64>(), Fingerprint::of::<usize>());
     assert_eq!(Fingerprint::of::<[u8; 2]>(), Fingerprint::of::<(u8, u8)>());
 }

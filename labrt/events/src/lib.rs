@@ -32,6 +32,7 @@
 mod cluster;
 mod format;
 mod level;
+mod node_name;
 pub mod raft;
 pub mod rpc;
 mod service;
@@ -289,6 +290,7 @@ pub struct Record {
     /// process.
     pub t: u64,
     /// The node whose task emitted it.
+    #[serde(with = "node_name")]
     pub node: Arc<str>,
     /// The name of that task; empty on threads.
     #[serde(default, skip_serializing_if = "str_is_empty")]
@@ -297,7 +299,7 @@ pub struct Record {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub number: u64,
     /// The node that the event is about, if it is not `node`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "node_name::optional")]
     pub about: Option<Arc<str>>,
     pub event: Event,
 }
@@ -332,7 +334,7 @@ impl Record {
 /// use events::{Event, Record, raft};
 ///
 /// let state = raft::State { term: 3, role: raft::Role::Leader, ..raft::State::default() };
-/// let what = raft::What::State { state, change: raft::Change::Role };
+/// let what = raft::What::State { state, change: raft::membership::Change::Role };
 /// let record = Record {
 ///     t: 1_204_518_000,
 ///     node: "server-0-1".into(),

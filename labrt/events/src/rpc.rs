@@ -25,8 +25,10 @@ pub struct Rpc {
 pub enum What {
     /// The caller sends the request. This is the first event of every call.
     Sent {
+        #[serde(with = "crate::node_name")]
         from: Arc<str>,
         /// The server that is called; `None` if the client end is connected to no server.
+        #[serde(default, with = "crate::node_name::optional")]
         to: Option<Arc<str>>,
         service: Cow<'static, str>,
         method: Cow<'static, str>,

@@ -11,6 +11,9 @@ use serde_json::Value;
 use super::{repository, run_expecting, run_ok};
 use crate::{ERROR, from_make};
 
+/// With these packages, cargo reuses the build of `make test`.
+const WHOLE_WORKSPACE: [&str; 2] = ["--workspace", "--exclude=benches"];
+
 /// A workspace with links to the crates of this one, and a separate folder for services. It is in
 /// the target folder and uses the same build settings, so only the new service is compiled.
 pub(super) struct Workspace {
@@ -80,7 +83,7 @@ impl Workspace {
         let mut build = self.cargo("test", service);
         build.args(["--no-run", "--message-format=json"]);
         if is_workspace_build() {
-            build.args(["--test", "lab"]);
+            build.args(WHOLE_WORKSPACE).args(["--test", "lab"]);
         } else {
             build.args(["--package", service, "--tests"]);
         }
@@ -97,7 +100,9 @@ impl Workspace {
         let example = format!("{service}_client");
         let mut build = self.cargo("build", service);
         build.args(["--profile", "test", "--example", &example]);
-        if !is_workspace_build() {
+        if is_workspace_build() {
+            build.args(WHOLE_WORKSPACE);
+        } else {
             build.args(["--package", service]);
         }
         run_ok(&mut build);
