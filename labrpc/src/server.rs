@@ -12,8 +12,9 @@ use labrt::Node;
 use labrt::panics::contain;
 
 use crate::service::{Handler, QuickPath, Replies, is_same_name};
+use crate::transport::Caller;
 use crate::transport::caller::ContainedCaller;
-use crate::{CallError, Caller, Service};
+use crate::{CallError, Service};
 
 /// A set of [`Service`]s that runs on one node. Register it with
 /// [`Network::add_server`](crate::Network::add_server). To restart a server, create a new one and

@@ -10,7 +10,8 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use labrpc::{Answer, CallError, Caller, Request, Server, Transport};
+use labrpc::transport::{Answer, Caller, Request, Transport};
+use labrpc::{CallError, Server};
 
 /// The longest message, in bytes.
 const MAX_MESSAGE_BYTES: u64 = 1 << 20;

@@ -47,8 +47,8 @@
 //! | describe an object of your own | [`Model`], and [`modelling`] for more |
 //! | draw a history as an HTML page | [`picture()`] |
 //! | limit a check, which may take exponential time | [`Budget`]; never treat the verdict `Unknown` as a pass |
-//! | report a violation while the test is still running | [`online`] |
-//! | find out which weaker guarantee still holds | [`sequential`] |
+//! | report a violation while the test is still running | [`Online`] |
+//! | find out which weaker guarantee still holds | [`check_sequential`] |
 //! | check the files of Jepsen, Maelstrom or your own recorder | the module `formats`, or the command `porcupine`, whose manual is `docs/testing/porcupine.md` |
 //!
 //! With `default-features = false`, the library depends only on the standard library. The `formats`
@@ -63,7 +63,8 @@ pub mod workloads;
 #[doc(hidden)]
 pub use porcupine_core::*;
 pub use porcupine_core::{
-    Budget, Call, Client, Explanation, Heard, HistoryError, Model, Operation, Options,
-    PictureOptions, Recorder, Report, Returned, Step, Verdict, check_operations, details,
-    event_history, explain, modelling, models, online, picture, sequential,
+    Budget, Call, Client, Explanation, Heard, HistoryError, Model, NondeterministicModel, Online,
+    Operation, Options, PictureOptions, PowerSet, Recorder, Report, Returned, Step, Verdict,
+    Violation, check_monotonic_reads, check_operations, check_read_your_writes, check_sequential,
+    details, event_history, explain, modelling, models, picture,
 };

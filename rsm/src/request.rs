@@ -103,7 +103,7 @@ macro_rules! requests {
         #[derive(Clone, PartialEq, Debug)]
         $(#[$reply_meta])*
         $vis enum $reply {
-            $($(#[$doc])* $kind(<$args as $crate::Request<$machine>>::Reply)),+
+            $($(#[$doc])* $kind(<$args as $crate::typed::Request<$machine>>::Reply)),+
         }
 
         impl $crate::StateMachine for $machine {
@@ -115,20 +115,20 @@ macro_rules! requests {
             fn do_op(&mut self, request: $request) -> $reply {
                 match request {
                     $($request::$kind(args) => {
-                        $reply::$kind($crate::Request::execute(args, self))
+                        $reply::$kind($crate::typed::Request::execute(args, self))
                     })+
                 }
             }
         }
 
         $(
-            impl $crate::Accepts<$args> for $machine {
+            impl $crate::typed::Accepts<$args> for $machine {
                 fn request(request: $args) -> $request {
                     $request::$kind(request)
                 }
 
                 #[allow(unreachable_patterns)]
-                fn reply(reply: $reply) -> <$args as $crate::Request<$machine>>::Reply {
+                fn reply(reply: $reply) -> <$args as $crate::typed::Request<$machine>>::Reply {
                     match reply {
                         $reply::$kind(reply) => reply,
                         _ => unreachable!("do_op gives each request the reply of its kind"),

@@ -100,7 +100,7 @@ impl Findings {
     }
 
     /// Marks the coming failure of the run as a violation of safety. Use it where other code will
-    /// end the run, so that you cannot call [`violation!`](crate::violation!).
+    /// end the run, so that you cannot call [`violation!`](crate::safety::violation!).
     #[doc(hidden)]
     pub fn breaks_safety(&self) {
         self.run.concerns_safety(true);

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 /// A journal keeps this many entries, and drops the oldest.
 const MAX_ENTRIES: usize = 10_000;
 
-/// Events with their [times](crate::run_time), in the order in which they were recorded. Clones are
+/// Events with their [times](crate::timeline::run_time), in the order in which they were recorded. Clones are
 /// handles to the same journal.
 ///
 /// Recording never blocks and draws no random numbers, so it does not change a simulated run.
@@ -32,7 +32,7 @@ impl<E> Clone for Journal<E> {
 impl<E: Clone> Journal<E> {
     /// Adds an event at the current time.
     pub fn record(&self, event: E) {
-        let time = crate::run_time();
+        let time = crate::timeline::run_time();
         let mut entries = self.entries.lock();
         if entries.len() == MAX_ENTRIES {
             entries.pop_front();

@@ -10,7 +10,7 @@
 //! transport. A call that does not exist is answered with `Unimplemented` and its name.
 //!
 //! The requests and answers of all connections share a [`Budget`] of memory.
-#![doc(hidden)] // internal: not part of the API reference, and new items are not promised
+#![doc(hidden)] // internal: not part of the API reference, and may change in any release
 #![forbid(unsafe_code)]
 
 mod backend;

@@ -16,7 +16,7 @@
 //!
 //! # Left out
 //! Keys that expire, watching keys.
-#![doc(hidden)] // internal: not part of the API reference, and new items are not promised
+#![doc(hidden)] // internal: not part of the API reference, and may change in any release
 #![forbid(unsafe_code)]
 
 pub mod access;

@@ -22,7 +22,7 @@ const CALL_OFFSET: usize = 5;
 const CHECKSUM_OFFSET: usize = 13;
 
 /// The longest body of a frame: 64 KiB.
-pub(crate) const CHUNK_BYTES: usize = labrpc::Request::CHUNK_BYTES;
+pub(crate) const CHUNK_BYTES: usize = labrpc::transport::Request::CHUNK_BYTES;
 
 const MAX_FRAME_BYTES: usize = HEADER_BYTES + CHUNK_BYTES;
 

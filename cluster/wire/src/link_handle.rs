@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use labrpc::{Answer, Request, Transport};
+use labrpc::transport::{Answer, Request, Transport};
 
 use crate::link::Link;
 

@@ -12,7 +12,8 @@ use std::time::Duration;
 use kvapi::append::Clerk as _;
 use kvapi::{Clerk as _, Error, Version};
 use kvraft::{append, versioned};
-use labrpc::{Answer, ClientEnd, Failure, Request, Transport};
+use labrpc::transport::{Answer, Request, Transport};
+use labrpc::{ClientEnd, Failure};
 use tester::{Cluster, TestOptions, assert_eq, lab_test};
 
 use crate::harness::Servers;

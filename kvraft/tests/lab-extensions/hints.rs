@@ -6,9 +6,10 @@
 use kvapi::Error;
 use kvraft::append::Clerk;
 use labrt::Instant;
+use tester::TestOptions;
 use tester::kv::Scenarios;
 use tester::kv::append::AppendHarness;
-use tester::{Backend, TestOptions};
+use tester::verdicts::Backend;
 
 use crate::harness::Servers;
 
@@ -53,7 +54,7 @@ fn outlive_a_leader() {
 #[test]
 fn the_hint_for_a_repeated_append_suspects_the_clerk_and_the_state_machine() {
     let seed = 1;
-    let run = tester::run(Backend::Sim, seed, &TestOptions::default(), outlive_a_leader);
+    let run = tester::verdicts::run(Backend::Sim, seed, &TestOptions::default(), outlive_a_leader);
 
     let report = run.verdict.report();
     assert!(report.contains("a write is executed only once"), "{report}");

@@ -12,8 +12,8 @@ use std::time::Duration;
 use kvraft::append::{
     Change, GetArgs, KvServer, PutAppendArgs, Reply, Request, RequestId, SessionId, Stamp,
 };
-use raft::InstallSnapshot;
 use raft::messages::InstallSnapshotArgs;
+use raft::rpc::InstallSnapshot;
 use tester::kv::ELECTION_TIMEOUT;
 use tester::kv::append::{AppendHarness, TestClerk, check_concurrent_appends, element};
 use tester::{assert_eq, lab_test};

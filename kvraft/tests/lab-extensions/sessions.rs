@@ -19,10 +19,12 @@ use kvraft::append::{
     SessionId, Sessions, Stamp, Time, TimeReply,
 };
 use labrpc::{ClientEnd, Network, Server, Service};
-use rsm::{Request as _, Snapshot as _};
+use rsm::Snapshot as _;
+use rsm::typed::Request as _;
 use tester::kv::ELECTION_TIMEOUT;
 use tester::kv::append::{AppendHarness, element};
-use tester::{Group, assert_eq, check_snapshots, lab_test};
+use tester::safety::check_snapshots;
+use tester::{Group, assert_eq, lab_test};
 
 use crate::harness::{Running, Servers};
 

@@ -16,8 +16,9 @@ use kvapi::{Error, Put, PutArgs, Version};
 use kvraft::versioned::Clerk;
 use labrpc::ClientEnd;
 use labrt::Instant;
+use tester::TestOptions;
 use tester::kv::{KvHarness, Scenarios};
-use tester::{Backend, TestOptions};
+use tester::verdicts::Backend;
 
 use crate::harness::Servers;
 
@@ -117,7 +118,7 @@ fn run_scenario(notices_retry: NoticesRetry) {
 /// Simulates the scenario, and returns its report, which is empty if it passes.
 fn failure_report(seed: u64, notices_retry: NoticesRetry) -> String {
     let scenario = move || run_scenario(notices_retry);
-    let run = tester::run(Backend::Sim, seed, &TestOptions::default(), scenario);
+    let run = tester::verdicts::run(Backend::Sim, seed, &TestOptions::default(), scenario);
     run.verdict.report().to_owned()
 }
 

@@ -14,7 +14,7 @@ use kvraft::Reads;
 use kvraft::append::{Change, Machine, PutAppendArgs, PutAppendError, RequestId, SessionId, Stamp};
 use labrpc::LinkFaults;
 use labrt::Instant;
-use rsm::Request as _;
+use rsm::typed::Request as _;
 use tester::kv::GenericTest;
 use tester::{Cluster, assert_eq, lab_test};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use labrt::oneshot::{self, Receiver};
-use tester::violation;
+use tester::safety::violation;
 
 /// How long the calls in the minority are watched, during which they must not return.
 const MINORITY_WAIT: Duration = Duration::from_secs(1);

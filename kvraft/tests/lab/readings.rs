@@ -41,7 +41,7 @@ pub fn read_at(harness: &KvHarness, server: usize, keys: &[String]) -> Vec<Readi
                 group.situation()
             );
         }
-        readings.push(Reading { found, returned_at: tester::run_time() });
+        readings.push(Reading { found, returned_at: tester::timeline::run_time() });
     }
 
     set_links_of_others(&group, server, &LinkFaults::default());

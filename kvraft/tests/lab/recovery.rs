@@ -16,9 +16,9 @@ use std::time::Duration;
 use kvapi::Version;
 use labrt::JoinHandle;
 use rsm::StateMachine;
-use tester::Findings;
 use tester::kv::{KvHarness, is_answer, make_keys};
 use tester::nemesis::{self, LIVENESS};
+use tester::safety::Findings;
 
 use crate::harness::{Found, Running, Versioned};
 use crate::nemesis::KEYS;

@@ -19,11 +19,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvapi::{Clerk, Error, Put, PutReply, Version};
-use labrpc::{Answer, ClientEnd, Method, Request, Transport};
+use labrpc::transport::{Answer, Request, Transport};
+use labrpc::{ClientEnd, Method};
 use labrt::Instant;
 use parking_lot::Mutex;
+use tester::Client;
 use tester::kv::{early_timeout, is_answer};
-use tester::{Client, Finding, Findings, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
 
 pub use self::server::ServerWitness;
 use crate::harness::node_name;

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! The Makefile adds `--make` and what its user has typed, for which `make.rs` has further rules.
-#![doc(hidden)] // internal: not part of the API reference, and new items are not promised
+#![doc(hidden)] // internal: not part of the API reference, and may change in any release
 
 mod environment;
 mod make;

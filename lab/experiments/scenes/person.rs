@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Version};
 use kvraft::versioned::Clerk;
-use labrpc::{Answer, ClientEnd, LinkFaults, Request, Transport};
+use labrpc::transport::{Answer, Request, Transport};
+use labrpc::{ClientEnd, LinkFaults};
 use labrt::events::{self, Operation};
 use labrt::{Instant, JoinHandle};
 use parking_lot::Mutex;

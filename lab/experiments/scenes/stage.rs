@@ -19,7 +19,8 @@ use raft::Raft;
 use runner::{Highlight, TestId, TestOptions};
 use shardkv::Gid;
 use shardkv::group::ShardServer;
-use tester::{Cluster, ClusterOptions, Group, Hosted, ServerName, ServerSetup, hosted};
+use tester::parts::Hosted;
+use tester::{Cluster, ClusterOptions, Group, ServerName, ServerSetup, hosted};
 
 use crate::logs::{Command, LossDetector};
 use crate::narration::AwaitedStep;
@@ -47,7 +48,7 @@ pub const fn ms(milliseconds: u64) -> Duration {
 
 /// The time of the run, in nanoseconds.
 pub fn now() -> u64 {
-    tester::run_time().as_nanos() as u64
+    tester::timeline::run_time().as_nanos() as u64
 }
 
 /// What the servers of a scene run.
@@ -140,7 +141,7 @@ fn start_server(service: Service, setup: ServerSetup, servers: &Servers) -> Vec<
 
 impl Stage {
     fn new(service: Service) -> Stage {
-        tester::describe_commands::<Command>();
+        tester::timeline::describe_commands::<Command>();
         let servers = Servers::default();
         let registry = Arc::clone(&servers);
         let start = move |setup| start_server(service, setup, &registry);

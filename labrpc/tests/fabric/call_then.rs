@@ -7,7 +7,8 @@
 
 use std::sync::Arc;
 
-use labrpc::{Answer, CallError, ClientEnd, Encoded, Method, Request, Transport};
+use labrpc::transport::{Answer, Request, Transport};
+use labrpc::{CallError, ClientEnd, Encoded, Method};
 use labrt::channel::{self, Receiver};
 
 use crate::junk::{Fixture, RecordNumber, SlowNegate};

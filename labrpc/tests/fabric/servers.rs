@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use labrpc::servers::{LONGEST_PAUSE, TRY_TIME};
+use labrpc::transport::{Answer, Request, Transport};
 use labrpc::{
-    Answer, Answered, CallError, ClientEnd, LinkFaults, Method, NEVER, Network, NoServers, Refusal,
-    Request, Responder, Server, Servers, Service, Transport, Unanswered,
+    Answered, CallError, ClientEnd, LinkFaults, Method, NEVER, Network, NoServers, Refusal,
+    Responder, Server, Servers, Service, Unanswered,
 };
 use labrt::Instant;
 

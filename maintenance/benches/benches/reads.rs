@@ -11,7 +11,8 @@ use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_m
 use kvapi::append::Clerk as _;
 use kvraft::Reads;
 use kvraft::append::{Clerk, KvServer, Options};
-use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, hosted};
+use tester::parts::Hosted;
+use tester::{Cluster, ClusterOptions, ServerSetup, hosted};
 
 const SERVERS: usize = 5;
 /// The number of Gets of all clients together in one iteration.

@@ -53,7 +53,7 @@ fn reduce_parallelism_1() {
         };
         let observed = run_job("Test: reduce parallelism", WordCount, conditions);
         if observed.max_parallel.reduce < 2 {
-            tester::Findings::of_run().hint(
+            tester::safety::Findings::of_run().hint(
                 "does a worker that got no task ask again within a second, and does it get a \
                  reduce task while another one is running?",
             );

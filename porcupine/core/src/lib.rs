@@ -79,13 +79,13 @@ mod history;
 mod model;
 pub mod models;
 mod nondeterministic;
-pub mod online;
+mod online;
 mod picture;
 mod progress;
 mod recorder;
 mod relaxed;
 mod search;
-pub mod sequential;
+mod sequential;
 mod split;
 mod text;
 mod timeline;
@@ -118,7 +118,6 @@ pub mod event_history {
 pub mod modelling {
     pub use crate::decide::{Interval, Partition};
     pub use crate::model::Outlook;
-    pub use crate::nondeterministic::{NondeterministicModel, PowerSet};
 }
 
 pub use budget::Budget;
@@ -126,8 +125,11 @@ pub use check::{Options, Report, Verdict, check_operations};
 pub use explain::{Explanation, explain};
 pub use history::{HistoryError, Operation, Returned};
 pub use model::{Model, Step};
+pub use nondeterministic::{NondeterministicModel, PowerSet};
+pub use online::{Online, Violation};
 pub use picture::{PictureOptions, picture};
 pub use recorder::{Call, Client, Heard, Recorder};
+pub use sequential::{check_monotonic_reads, check_read_your_writes, check_sequential};
 
 // Items that only other crates of this workspace need.
 #[doc(hidden)] // for tester
@@ -140,11 +142,3 @@ pub use history::unused_clients;
 pub use model::Written;
 #[doc(hidden)] // for the command, tester and view
 pub use text::{one_line, short_line};
-
-// The shorter paths, which programs may keep using.
-#[doc(hidden)]
-pub use online::{Online, Violation};
-#[doc(hidden)]
-pub use sequential::{check_monotonic_reads, check_read_your_writes, check_sequential};
-#[doc(hidden)]
-pub use {details::*, event_history::*, modelling::*};

@@ -1,21 +1,9 @@
 //! Checks a history while it is recorded: calls and returns arrive one by one.
 //!
-//! You need not wait for the end of a long test. Let [`Recorder::listen`](crate::Recorder::listen)
-//! pass every call and return to an [`Online`], which reports a violation as soon as it is certain.
-//!
 //! This is a simplified form of the algorithm in `search`. It orders nothing until an operation
 //! returns. It then tries every sequence of open operations that ends with that one, and keeps all
 //! the resulting configurations. Older events are discarded, so memory use depends on the number of
 //! open operations and not on the length of the history.
-//!
-//! The effect of a call may depend on its response, so events are buffered until the outcomes of
-//! all earlier calls are known. A call that takes too long is treated as one that never returns
-//! ([`Online::with_window`]). The check may then miss a violation, but never reports a false one.
-//!
-//! A call that never returns is *pending*: it may take effect at any later time. It is kept until
-//! it has certainly done so, or until [`Model::outlook`] says that it no longer can, as for a put
-//! whose version has passed. Pending calls that remain possible slow the check down. If their
-//! effects add up, as those of appends do, a few of them can make the verdict unknown.
 
 mod buffer;
 mod frontier;
@@ -33,6 +21,18 @@ const DEFAULT_MAX_CONFIGURATIONS: usize = 100_000;
 const DEFAULT_WINDOW: usize = 10_000;
 
 /// Checks a history while it is recorded.
+///
+/// You need not wait for the end of a long test. Let [`Recorder::listen`](crate::Recorder::listen)
+/// pass every call and return to an [`Online`], which reports a violation as soon as it is certain.
+///
+/// The effect of a call may depend on its response, so events are buffered until the outcomes of
+/// all earlier calls are known. A call that takes too long is treated as one that never returns
+/// ([`Online::with_window`]). The check may then miss a violation, but never reports a false one.
+///
+/// A call that never returns is *pending*: it may take effect at any later time. It is kept until
+/// it has certainly done so, or until [`Model::outlook`] says that it no longer can, as for a put
+/// whose version has passed. Pending calls that remain possible slow the check down. If their
+/// effects add up, as those of appends do, a few of them can make the verdict unknown.
 ///
 /// ```
 /// # extern crate porcupine_core as porcupine;

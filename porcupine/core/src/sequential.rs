@@ -1,20 +1,5 @@
 //! Weaker conditions than linearizability: sequential consistency and session guarantees.
 //!
-//! | condition | one order of all operations | that keeps |
-//! |---|---|---|
-//! | linearizable | yes | real time |
-//! | sequentially consistent (Lamport 1979) | yes | each client's own order |
-//! | read your writes (Terry et al. 1994) | no: one for each read | the client's writes before it |
-//! | monotonic reads (Terry et al. 1994) | no: one for each client | the client's reads |
-//!
-//! A linearizable history satisfies all of these conditions. Other histories may satisfy some: a
-//! cache that lags behind is often sequentially consistent.
-//!
-//! The last two checks let the writes of other clients come in any order. A violation is therefore
-//! certain, but `Ok` says little: a client that reads 2 and then the older 1 passes both. For them,
-//! a dequeue or a transaction is both a read and a write, but a successful compare-and-set or
-//! conditional put is only a write.
-//!
 //! Sequential consistency is not local: two objects may each have an order, but no common one. So a
 //! history is checked as a whole. Each partition is checked alone first, because this is cheaper
 //! and often enough to find a violation.
@@ -58,6 +43,23 @@ use order_search::OrderSearch;
 /// assert_eq!(check_sequential(&Register::new(), &history, &options)?, Verdict::Ok);
 /// # Ok::<(), porcupine::HistoryError>(())
 /// ```
+///
+/// # The weaker conditions
+///
+/// | condition | one order of all operations | that keeps |
+/// |---|---|---|
+/// | linearizable | yes | real time |
+/// | sequentially consistent (Lamport 1979) | yes | each client's own order |
+/// | read your writes (Terry et al. 1994) | no: one for each read | the client's writes before it |
+/// | monotonic reads (Terry et al. 1994) | no: one for each client | the client's reads |
+///
+/// A linearizable history satisfies all of these conditions. Other histories may satisfy some: a
+/// cache that lags behind is often sequentially consistent.
+///
+/// [`check_read_your_writes`] and [`check_monotonic_reads`] let the writes of other clients come in
+/// any order. A violation is therefore certain, but `Ok` says little: a client that reads 2 and
+/// then the older 1 passes both. For them, a dequeue or a transaction is both a read and a write,
+/// but a successful compare-and-set or conditional put is only a write.
 ///
 /// # Errors
 ///

@@ -3,7 +3,8 @@
 //! A *hint* is an optional method of [`Model`] that lets the search skip orders. Some hints are
 //! only verified if debug assertions are enabled.
 
-use porcupine_core::{HistoryError, Model, Operation, Options, Outlook, Step, check_operations};
+use porcupine_core::modelling::Outlook;
+use porcupine_core::{HistoryError, Model, Operation, Options, Step, check_operations};
 
 /// A counter that gives one wrong hint.
 struct Counter {

@@ -9,7 +9,7 @@
 
 use std::io::BufRead;
 
-use porcupine_core::Annotation;
+use porcupine_core::details::Annotation;
 use serde::Deserialize;
 
 use super::json::{for_each_object, parse_object};

@@ -24,8 +24,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use porcupine_core::modelling::{Interval, Partition};
 use porcupine_core::models::list_append::{Access, Input, Output};
-use porcupine_core::{Interval, Partition};
 
 use super::decision::NotAccepted::{self, Illegal, Undecided};
 use super::graph::Graph;

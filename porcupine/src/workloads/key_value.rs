@@ -5,8 +5,9 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::marker::PhantomData;
 
+use porcupine_core::modelling::Partition;
 use porcupine_core::models::register::{self, Register};
-use porcupine_core::{Model, Partition, Step, Written};
+use porcupine_core::{Model, Step, Written};
 
 /// The model of one key with values `V`. The key initially has no value.
 #[derive(Clone, Copy, Debug, Default)]

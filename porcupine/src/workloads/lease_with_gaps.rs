@@ -11,8 +11,9 @@
 
 use std::collections::BTreeSet;
 
+use porcupine_core::modelling::Outlook;
 use porcupine_core::models::lease::{Input, Lease, Output};
-use porcupine_core::{Model, Outlook, Step};
+use porcupine_core::{Model, Step};
 
 /// The model. The lock is initially free, and the first token may be any number.
 #[derive(Clone, Copy, Debug, Default)]

@@ -17,8 +17,9 @@ use std::borrow::Cow;
 use std::fmt::Debug;
 use std::hash::Hash;
 
+use porcupine_core::modelling::Partition;
 use porcupine_core::models::{Counter, ListAppend, MultiRegister};
-use porcupine_core::{Model, Partition, Step, Written};
+use porcupine_core::{Model, Step, Written};
 
 use decision::to_decision;
 pub use key_value::KeyValue;

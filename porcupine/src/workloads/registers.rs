@@ -15,7 +15,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use porcupine_core::Partition;
+use porcupine_core::modelling::Partition;
 use porcupine_core::models::multi_register::{Access, Input, Output};
 
 use super::decision::NotAccepted::{self, Illegal, Undecided};

@@ -6,10 +6,9 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use porcupine::details::{Limit, Method};
 use porcupine::models::queue::{Input, Output, Queue};
-use porcupine::{
-    Budget, Limit, Method, Model, Operation, Options, Report, Step, Verdict, check_operations,
-};
+use porcupine::{Budget, Model, Operation, Options, Report, Step, Verdict, check_operations};
 
 /// Nine concurrent enqueues, then a dequeue of a different value. All 9! orders must be rejected.
 fn hard_history() -> Vec<Operation<Input, Output>> {

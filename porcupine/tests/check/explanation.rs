@@ -3,11 +3,11 @@
 //! `Operation::new` takes the client, the time and input of the call, and the time and output of
 //! the return. An explanation refers to operations by their indexes in the history.
 
+use porcupine::details::is_smallest;
 use porcupine::models::register::{self, Register};
 use porcupine::models::versioned_kv::{Input, Output, VersionedKv};
 use porcupine::{
     Explanation, Operation, Options, Verdict, check_operations, explain, explain_within,
-    is_smallest,
 };
 use rand::RngExt;
 

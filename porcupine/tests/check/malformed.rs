@@ -3,11 +3,9 @@
 
 use std::ops::RangeInclusive;
 
+use porcupine::event_history::{Event, EventKind, check_events, operations_from_events};
 use porcupine::models::register::{Input, Output, Register};
-use porcupine::{
-    Event, EventKind, HistoryError, Operation, Options, Verdict, check_events, check_operations,
-    operations_from_events,
-};
+use porcupine::{HistoryError, Operation, Options, Verdict, check_operations};
 
 type Op = Operation<Input, Output>;
 

@@ -7,11 +7,10 @@
 //! models have a *decision procedure*, which gives the verdict without a search if all written
 //! values differ.
 
+use porcupine::details::{Limit, Method, check_operations_verbose};
 use porcupine::models::register::{self, Register};
 use porcupine::models::versioned_kv::{Input, Output, VersionedKv};
-use porcupine::{
-    Limit, Method, Operation, Options, Report, Verdict, check_operations, check_operations_verbose,
-};
+use porcupine::{Operation, Options, Report, Verdict, check_operations};
 
 type RegisterOperation = Operation<register::Input, register::Output>;
 

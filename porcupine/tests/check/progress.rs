@@ -5,8 +5,9 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use porcupine::details::Progress;
 use porcupine::models::register::{Input, Output, Register};
-use porcupine::{Budget, Operation, Options, Progress, Verdict, check_operations};
+use porcupine::{Budget, Operation, Options, Verdict, check_operations};
 
 /// Two overlapping writes in each round. The values repeat, so that the check has to search.
 fn history(rounds: u64) -> Vec<Operation<Input, Output>> {

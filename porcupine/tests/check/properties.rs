@@ -1,9 +1,8 @@
 //! Changes of a history that must not change its verdict.
 
+use porcupine::details::check_operations_verbose;
 use porcupine::models::versioned_kv::{Input, Output, VersionedKv};
-use porcupine::{
-    Operation, Options, Report, Returned, Verdict, check_operations, check_operations_verbose,
-};
+use porcupine::{Operation, Options, Report, Returned, Verdict, check_operations};
 use proptest::prelude::*;
 use proptest::sample::select;
 

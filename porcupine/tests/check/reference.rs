@@ -4,9 +4,8 @@
 //! `PORCUPINE_CASES` sets the number of histories for each model. The default is 500, and `make
 //! test-endurance` uses 20,000.
 
-use porcupine::{
-    Method, Model, Options, PartitionReport, Verdict, check_operations, check_operations_verbose,
-};
+use porcupine::details::{Method, PartitionReport, check_operations_verbose};
+use porcupine::{Model, Options, Verdict, check_operations};
 
 use crate::brute::{comes_before, expected_verdict, is_linearizable, state_after};
 use crate::random::{History, Rng, cases, rng};

@@ -7,10 +7,9 @@
 //! `Operation::new` takes the client, the time and input of the call, and the time and output of
 //! the return.
 
+use porcupine::details::{Annotation, check_operations_verbose};
 use porcupine::models::versioned_kv::{Input, Output, VersionedKv};
-use porcupine::{
-    Annotation, Operation, Options, PictureOptions, check_operations_verbose, explain, picture,
-};
+use porcupine::{Operation, Options, PictureOptions, explain, picture};
 use rig::browser::{browse, data};
 
 /// A page after the browser has run its script.

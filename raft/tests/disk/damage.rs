@@ -15,7 +15,8 @@
 use std::sync::Arc;
 
 use labrt::{Persister, Record, StoredSnapshot, Write};
-use raft::{ApplyMsg, CorruptState, Index, Term};
+use raft::offline::CorruptState;
+use raft::{ApplyMsg, Index, Term};
 
 use crate::support::{
     ANY_SEED, Follower, T1, USED_LAST_INDEX, USED_RECORDS, USED_SNAPSHOT_INDEX, commit, simulate,

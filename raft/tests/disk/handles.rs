@@ -160,14 +160,15 @@ fn the_members_do_not_change_while_one_takes_them_for_fixed() {
         let (raft, _applied) = Raft::start_changing(options(0), directory, |_| Ok(())).unwrap();
 
         let fixed_id = ServerId::new(1);
-        let changed = raft.change_members(&raft::Change::Remove(fixed_id), Duration::from_secs(1));
-        assert_eq!(changed, Err(raft::ChangeError::OlderBuild(fixed_id)));
+        let changed = raft
+            .change_members(&raft::membership::Change::Remove(fixed_id), Duration::from_secs(1));
+        assert_eq!(changed, Err(raft::membership::ChangeError::OlderBuild(fixed_id)));
     });
 }
 
 /// Describes a group that begins with a voter behind each of these ends.
-fn directory_of_voters(ends: Vec<labrpc::ClientEnd>) -> raft::Directory {
+fn directory_of_voters(ends: Vec<labrpc::ClientEnd>) -> raft::membership::Directory {
     let voter = |id| Member { id, kind: MemberKind::Voter, address: String::new() };
     let first = (0..ends.len() as u32).map(ServerId::new).map(voter).collect();
-    raft::Directory { first, connect: Arc::new(move |_: &[Member]| ends.clone()) }
+    raft::membership::Directory { first, connect: Arc::new(move |_: &[Member]| ends.clone()) }
 }

@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use labrpc::{Group, Host};
 use labrt::{Persister, random_range, sleep};
+use raft::Raft;
 use raft::consensus::Past;
-use raft::{Raft, SavedHeader};
+use raft::offline::SavedHeader;
 
 use crate::hosts::{Identity, start, start_on, try_commit, try_start};
 use crate::support::{ANY_SEED, simulate};

@@ -9,7 +9,8 @@ use std::time::Duration;
 use labrpc::{ClientEnd, Network, Server};
 use labrt::{Content, Medium, Persister, Write, WriteError, sleep};
 use raft::consensus::{Member, MemberKind};
-use raft::{Change, ChangeError, Directory, Options, Raft, ServerId, Tuning};
+use raft::membership::{Change, ChangeError, Directory};
+use raft::{Options, Raft, ServerId, Tuning};
 
 use crate::support::{self, ANY_SEED, simulate, wait_to_lead};
 

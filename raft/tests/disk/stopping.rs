@@ -6,8 +6,9 @@ use std::time::Duration;
 use labrpc::Group;
 use labrt::{Node, Persister, TornWrite, WriteError, sleep};
 use raft::messages::{RequestVoteArgs, VoteKind};
+use raft::rpc::RequestVote;
 use raft::types::LogPosition;
-use raft::{Error, Index, Options, ProposeError, Raft, ReadError, RequestVote, ServerId, Tuning};
+use raft::{Error, Index, Options, ProposeError, Raft, ReadError, ServerId, Tuning};
 
 use crate::hosts::{self, Identity, try_commit, try_start};
 use crate::support::{ANY_SEED, Follower, T1, T2, commit, position, simulate, start_alone};

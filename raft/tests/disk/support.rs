@@ -142,7 +142,7 @@ impl Follower {
     /// As the leader of `term`, sends entries of these `terms` after `prev`. They must be accepted.
     pub fn append(&self, term: Term, prev: LogPosition, terms: &[Term]) {
         let args = append_args(term, prev, terms);
-        let reply = self.end.call::<raft::AppendEntries>(&args).unwrap();
+        let reply = self.end.call::<raft::rpc::AppendEntries>(&args).unwrap();
         assert_eq!(reply.outcome, AppendOutcome::Matched, "{args:?}");
     }
 
@@ -151,7 +151,7 @@ impl Follower {
         let last = position(5, T1);
         let snapshot = Snapshot::new(last, data.to_vec().into(), checksum);
         let args = InstallSnapshotArgs { term: T1, leader: ServerId::new(1), snapshot };
-        self.end.call::<raft::InstallSnapshot>(&args).unwrap().term
+        self.end.call::<raft::rpc::InstallSnapshot>(&args).unwrap().term
     }
 }
 

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use labrt::{Persister, Record, Write};
-use raft::{CorruptState, Error};
+use raft::Error;
+use raft::offline::CorruptState;
 
 use crate::support::{ANY_SEED, simulate, start_alone};
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use labrt::sleep;
 use raft::consensus::ChangeRejected;
-use raft::{Change, ChangeError};
+use raft::membership::{Change, ChangeError};
 use tester::{assert_eq, lab_test};
 
 use crate::group::{

@@ -12,7 +12,8 @@ use std::time::Duration;
 use labrpc::LinkFaults;
 use labrt::{Mutex, sleep};
 use raft::consensus::{ChangeRejected, Member};
-use raft::{Change, ChangeError, Index, Raft, ServerId, Tuning};
+use raft::membership::{Change, ChangeError};
+use raft::{Index, Raft, ServerId, Tuning};
 use tester::{Cluster, ClusterOptions, GROUP_0, TestOptions, fatal, hosted};
 
 use crate::server::{self, Instance};

@@ -7,8 +7,8 @@
 
 use std::time::Duration;
 
-use raft::InstallSnapshot;
 use raft::messages::InstallSnapshotArgs;
+use raft::rpc::InstallSnapshot;
 use tester::{assert_eq, lab_test};
 
 use crate::group::{Group, SPARE, add_learner, id, other_voters, without_pauses};

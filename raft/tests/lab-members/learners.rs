@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use labrt::sleep;
-use raft::Change;
+use raft::membership::Change;
 use tester::{assert_eq, lab_test};
 
 use crate::group::{

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use labrt::sleep;
-use raft::Change;
+use raft::membership::Change;
 use tester::lab_test;
 
 use crate::group::{

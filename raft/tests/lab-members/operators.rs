@@ -11,9 +11,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use labrt::{Mutex, random_bool, random_range, sleep};
+use raft::Index;
 use raft::consensus::{Member, MemberKind};
-use raft::{Change, ChangeError, Index};
-use tester::{Backend, TestOptions, assert_eq, lab_test};
+use raft::membership::{Change, ChangeError};
+use tester::verdicts::Backend;
+use tester::{TestOptions, assert_eq, lab_test};
 
 use crate::group::{COMMIT_TIMEOUT, Group, SECOND_SPARE, SERVERS, SPARE, add_learner, id};
 
@@ -56,7 +58,12 @@ fn operators_are_told_the_truth() {
 #[test]
 fn operators_are_told_the_truth_from_seed_2_to_30() {
     for seed in 2..=30 {
-        let run = tester::run(Backend::Sim, seed, &TestOptions::default(), operators_under_faults);
+        let run = tester::verdicts::run(
+            Backend::Sim,
+            seed,
+            &TestOptions::default(),
+            operators_under_faults,
+        );
         assert!(run.verdict.is_pass(), "seed {seed}: {}", run.verdict.report());
     }
 }

@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use labrpc::LinkFaults;
 use labrt::sleep;
+use raft::Tuning;
 use raft::consensus::{ChangeRejected, Past, Rules};
-use raft::{Change, Tuning};
+use raft::membership::Change;
 use tester::{assert_eq, lab_test};
 
 use crate::group::{

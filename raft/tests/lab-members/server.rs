@@ -10,7 +10,8 @@ use labrpc::{ClientEnd, Network};
 use labrt::channel::Receiver;
 use labrt::{Content, Medium, Persister, Write, WriteError};
 use raft::consensus::{Member, MemberKind};
-use raft::{ApplyMsg, Directory, Options, Raft};
+use raft::membership::Directory;
+use raft::{ApplyMsg, Options, Raft};
 use tester::ServerSetup;
 
 use crate::group::{FIRST_VOTERS, id};

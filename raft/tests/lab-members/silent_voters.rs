@@ -7,8 +7,8 @@
 
 use std::time::Duration;
 
-use raft::Change;
 use raft::consensus::{ChangeRejected, MemberKind};
+use raft::membership::Change;
 use tester::{assert_eq, lab_test};
 
 use crate::group::{

@@ -11,8 +11,9 @@ use labrpc::{ClientEnd, Network, Server};
 use labrt::channel::Receiver;
 use labrt::{Content, Medium, Persister, Write, WriteError, sleep};
 use raft::messages::{AppendEntriesArgs, InstallSnapshotArgs};
+use raft::rpc::{AppendEntries, InstallSnapshot};
 use raft::types::{Entry, LogPosition, Snapshot};
-use raft::{AppendEntries, ApplyMsg, Index, InstallSnapshot, Options, Raft, Term, Tuning};
+use raft::{ApplyMsg, Index, Options, Raft, Term, Tuning};
 use tester::{assert_eq, lab_test};
 
 use crate::group::{id, without_pauses};

@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use tester::{Findings, lab_test};
+use tester::lab_test;
+use tester::safety::Findings;
 
 use crate::harness::{ELECTION_TIMEOUT, Fixture, Proposal};
 use crate::servers::Cmd;
@@ -94,7 +95,9 @@ fn follower_failure_3b() {
 /// up to `committed` (Leader Completeness, Figure 3).
 fn check_is_after_committed(index: u64, committed: u64) {
     if index <= committed {
-        tester::violation!("`propose` returns index {index}, but entry {committed} is committed");
+        tester::safety::violation!(
+            "`propose` returns index {index}, but entry {committed} is committed"
+        );
     }
 }
 
@@ -428,7 +431,7 @@ fn count_agreements(fixture: &Fixture) -> Option<u64> {
         let applied = fixture.wait_until_applied_in_term(index, fixture.n, term)?;
         let expected = &commands[offset as usize - 1];
         if applied != *expected {
-            tester::violation!(
+            tester::safety::violation!(
                 "wrong value committed for index {index}: {applied:?}, not {expected:?}"
             );
         }

@@ -17,7 +17,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use labrt::Persister;
-use tester::{Finding, Findings, ServerName, TIME_LIMIT, run_time};
+use tester::ServerName;
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
+use tester::verdicts::TIME_LIMIT;
 
 use crate::harness::{Fixture, Proposal};
 use crate::servers::{Cmd, snapshot_index};

@@ -27,7 +27,7 @@ fn reliable_churn_3c() {
 fn unreliable_churn_3c() {
     lab_test!(|| {
         tester::forbid_leaks();
-        tester::Findings::of_run().enforce(crate::history::TERM_RULE);
+        tester::safety::Findings::of_run().enforce(crate::history::TERM_RULE);
         run_churn(&Fixture::unreliable("Test (3C): unreliable churn", 5));
     });
 }
@@ -72,7 +72,7 @@ fn run_churn(fixture: &Fixture) {
     }
     for command in &seen_committed {
         if !log.contains(command) {
-            tester::violation!(
+            tester::safety::violation!(
                 "didn't find a value: {command:?} was committed, but is not in the final log"
             );
         }

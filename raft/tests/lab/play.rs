@@ -21,9 +21,9 @@ use labrt::events::{self, Operation};
 use labrt::{Condvar, Mutex};
 use raft::{ApplyMsg, Options, Raft};
 use tester::nemesis::{self, Limits, Nemesis, Schedule};
+use tester::parts::Hosted;
 use tester::{
-    Client, Cluster, ClusterOptions, GROUP_0, Group, Hosted, ServerName, ServerSetup, hosted,
-    lab_test,
+    Client, Cluster, ClusterOptions, GROUP_0, Group, ServerName, ServerSetup, hosted, lab_test,
 };
 
 use crate::harness::ms;
@@ -91,7 +91,7 @@ fn play() {
 
 /// Runs the cluster and its clients under this schedule.
 fn play_schedule(schedule: &Schedule) {
-    tester::describe_commands::<u64>();
+    tester::timeline::describe_commands::<u64>();
     let servers = schedule.servers;
     let rafts: Arc<Rafts> = Arc::new(Mutex::new(vec![None; servers]));
     let started = Arc::clone(&rafts);

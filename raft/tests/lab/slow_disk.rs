@@ -31,7 +31,9 @@ fn a_copy_in_memory_does_not_count() {
         };
         labrt::sleep(ms(250));
         if fixture.count_applied(last + 1) > 0 {
-            tester::violation!("committed before it is saved: it can be on one disk of three only");
+            tester::safety::violation!(
+                "committed before it is saved: it can be on one disk of three only"
+            );
         }
 
         // Once the write completes, the cluster must recover.
@@ -80,7 +82,7 @@ fn propose_while_stepping_down(fixture: &Fixture) -> Option<()> {
     for proposer in proposers {
         let term = proposer.join().expect("a panic ends the run").unwrap_or(old_term);
         if term == new_term {
-            tester::violation!(
+            tester::safety::violation!(
                 "S{old} accepts a command in T{term}, which S{successor} leads\n\
                  hint: is the role of a leader checked under the same lock as the entry is \
                  appended?"

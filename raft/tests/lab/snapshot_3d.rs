@@ -122,7 +122,7 @@ fn snapshot_install_crash_3d() {
 fn snapshot_install_un_crash_3d() {
     lab_test!(|| {
         tester::forbid_leaks();
-        tester::Findings::of_run().enforce(crate::history::TERM_RULE);
+        tester::safety::Findings::of_run().enforce(crate::history::TERM_RULE);
         let title = "Test (3D): install snapshots (crash)";
         commit_bursts(&Fixture::unreliable_with_snapshots(title, 3), Fault::Crash);
     });
@@ -147,7 +147,7 @@ fn snapshot_all_crash_3d() {
             fixture.restart_all();
             let after = fixture.commit_on_all();
             if after <= before {
-                tester::violation!("index decreased from {before} to {after}");
+                tester::safety::violation!("index decreased from {before} to {after}");
             }
         }
         fixture.finish();

@@ -90,7 +90,7 @@ fn restart_after_adopting_a_term(fixture: &Fixture) -> Option<()> {
     fixture.restart(latecomer);
     let after = fixture.term_if_up(latecomer)?;
     if after < before {
-        tester::violation!(
+        tester::safety::violation!(
             "S{latecomer} was in T{before}, and starts in T{after}\n\
              hint: perhaps the term is not saved when a server adopts it, or not restored \
              (Figure 2, Persistent state)"

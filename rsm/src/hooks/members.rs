@@ -12,7 +12,7 @@ impl<M: StateMachine> Rsm<M> {
     /// The same as for [`start`](Rsm::start).
     pub fn start_changing(
         options: Options,
-        directory: raft::Directory,
+        directory: raft::membership::Directory,
         machine: M,
     ) -> Result<Rsm<M>, Error> {
         let hooks = Hooks::with_directory(&machine, &options, Some(directory))?;

@@ -12,7 +12,8 @@ use rsm::exactly_once::{CallError, Clerk, ExactlyOnce, Numbered, Server, Service
 use rsm::sessions::{RequestId, SessionId, Stamp};
 use rsm::{Snapshot as _, StateMachine};
 use serde::{Deserialize, Serialize};
-use tester::{Cluster, ClusterOptions, assert_eq, check_snapshots, hosted, lab_test};
+use tester::safety::check_snapshots;
+use tester::{Cluster, ClusterOptions, assert_eq, hosted, lab_test};
 
 use crate::support::{
     GROUP_SIZE, Servers, cluster_with_handles, new_client_ends, restart_server, server_options,

@@ -8,7 +8,8 @@ use rsm::{
     Error, MAX_REQUEST_BYTES, Options, RestoreError, Rsm, Snapshot, StateMachine, SubmitError,
 };
 use serde::{Deserialize, Serialize};
-use tester::{Backend, Cluster, ClusterOptions, TestOptions, assert_eq, hosted, lab_test};
+use tester::verdicts::Backend;
+use tester::{Cluster, ClusterOptions, TestOptions, assert_eq, hosted, lab_test};
 
 use crate::support::{GROUP_SIZE, Servers, cluster_with_handles, server_options};
 
@@ -114,7 +115,7 @@ fn find_leader(servers: &Servers<Rsm<FaultyCounter>>) -> usize {
 }
 
 fn on_threads(body: impl Fn() + Clone + Send + Sync + 'static) {
-    let outcome = tester::run(Backend::Threads, 1, &TestOptions::default(), body);
+    let outcome = tester::verdicts::run(Backend::Threads, 1, &TestOptions::default(), body);
     assert!(outcome.verdict.is_pass(), "{}", outcome.verdict.report());
 }
 

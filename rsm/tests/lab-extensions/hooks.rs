@@ -253,7 +253,7 @@ fn the_macro_for_requests_takes_further_items() {
     #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
     struct Get;
 
-    impl rsm::Request<Switch> for Get {
+    impl rsm::typed::Request<Switch> for Get {
         type Reply = u32;
 
         fn execute(self, switch: &mut Switch) -> u32 {

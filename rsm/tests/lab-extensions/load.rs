@@ -51,7 +51,7 @@ pub fn rise_and_fall(
     timeout: Duration,
     new_client: impl Fn(usize) -> Client,
 ) {
-    if !tester::simulator_can("measure the capacity of a service") {
+    if !tester::verdicts::simulator_can("measure the capacity of a service") {
         return;
     }
 

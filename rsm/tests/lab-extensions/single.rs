@@ -15,7 +15,8 @@ use raft::{Index, Raft};
 use rsm::Options;
 use rsm::exactly_once::{Server, Service};
 use serde::{Deserialize, Serialize};
-use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, hosted};
+use tester::parts::Hosted;
+use tester::{Cluster, ClusterOptions, ServerSetup, hosted};
 
 use crate::support::{new_client_ends, server_options};
 

@@ -6,10 +6,12 @@ use std::sync::Arc;
 
 use labrpc::ClientEnd;
 use labrt::Mutex;
+use raft::ServerId;
 use raft::consensus::{Member, MemberKind};
-use raft::{Change, Directory, ServerId};
+use raft::membership::{Change, Directory};
 use rsm::Options;
-use tester::{Cluster, ClusterOptions, Group, Hosted, ServerSetup};
+use tester::parts::Hosted;
+use tester::{Cluster, ClusterOptions, Group, ServerSetup};
 
 /// The number of servers with which a group begins.
 pub const GROUP_SIZE: usize = 3;

@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use rsm::SubmitError;
-use tester::{Backend, TestOptions, assert_eq, lab_test};
+use tester::verdicts::Backend;
+use tester::{TestOptions, assert_eq, lab_test};
 
 use crate::counter::{Reply, Request};
 use crate::harness::{Fixture, SERVERS};
@@ -99,7 +100,7 @@ fn ten_thousand_callers_wait_without_threads() {
 
     // If the system does not show the number of threads, it is not checked.
     let count_threads = || std::fs::read_dir("/proc/self/task").map_or(0, Iterator::count);
-    let outcome = tester::run(Backend::Threads, 1, &TestOptions::default(), move || {
+    let outcome = tester::verdicts::run(Backend::Threads, 1, &TestOptions::default(), move || {
         let fixture = Fixture::new("Test many callers that wait", None);
         fixture.inc();
         let leader = fixture.raft_leader();

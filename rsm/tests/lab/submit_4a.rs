@@ -78,7 +78,7 @@ fn leader_partition_4a() {
         let done = notify_when_done(fixture.spawn(INTERRUPTED_CALLERS, move |fixture| {
             let outcome = fixture.rsm(leader).call(|rsm| rsm.submit(Request::Dec));
             if outcome.is_ok() {
-                tester::violation!(
+                tester::safety::violation!(
                     "`submit` in a minority returns {outcome:?}; this breaks the rule \
                      \"{OWN_REPLY_RULE}\""
                 );

@@ -3,10 +3,12 @@
 
 use std::sync::{Arc, OnceLock};
 
-use labrpc::{Answer, ClientEnd, Group, Transport};
+use labrpc::transport::{Answer, Transport};
+use labrpc::{ClientEnd, Group};
 use labrt::{Content, Medium, Persister, StoredSnapshot, Write, WriteError};
+use raft::ServerId;
 use raft::consensus::{Member, MemberKind};
-use raft::{Change, Directory, ServerId};
+use raft::membership::{Change, Directory};
 use rsm::{Options, Rsm};
 
 use crate::fragile::{Fragile, Request, commit, options, start, start_with};
@@ -28,7 +30,7 @@ fn assert_stops(victim: &Rsm<Fragile>, others: &[Rsm<Fragile>]) {
 struct PanickingTransport;
 
 impl Transport for PanickingTransport {
-    fn send(&self, _: labrpc::Request, _: Answer) {
+    fn send(&self, _: labrpc::transport::Request, _: Answer) {
         panic!("transport");
     }
 }
@@ -45,7 +47,7 @@ fn a_panic_in_a_transport_stops_the_server() {
 struct PanicsAtUpgrade(ClientEnd);
 
 impl Transport for PanicsAtUpgrade {
-    fn send(&self, request: labrpc::Request, answer: Answer) {
+    fn send(&self, request: labrpc::transport::Request, answer: Answer) {
         assert!(request.method != "CanExecute", "transport of an upgrade");
         self.0.forward(request, answer);
     }

@@ -1,7 +1,8 @@
 //! Panics in the code behind the RPC methods that `serve` and `serve_read` add.
 
 use labrpc::{CallError, Group, Method, Service};
-use rsm::{Query, Reads, Request, Rsm, SubmitError};
+use rsm::typed::{Query, Request};
+use rsm::{Reads, Rsm, SubmitError};
 use serde::{Deserialize, Serialize};
 
 use crate::fragile::options;

@@ -67,7 +67,7 @@ rsm::requests! {
     }
 }
 
-impl rsm::Request<Machine> for GetArgs {
+impl rsm::typed::Request<Machine> for GetArgs {
     type Reply = Result<(String, Version), Error>;
 
     fn execute(self, machine: &mut Machine) -> Self::Reply {
@@ -75,7 +75,7 @@ impl rsm::Request<Machine> for GetArgs {
     }
 }
 
-impl rsm::Request<Machine> for PutArgs {
+impl rsm::typed::Request<Machine> for PutArgs {
     type Reply = Result<(), Error>;
 
     fn execute(self, machine: &mut Machine) -> Self::Reply {
@@ -83,7 +83,7 @@ impl rsm::Request<Machine> for PutArgs {
     }
 }
 
-impl rsm::Request<Machine> for FreezeArgs {
+impl rsm::typed::Request<Machine> for FreezeArgs {
     type Reply = Result<(), Error>;
 
     fn execute(self, machine: &mut Machine) -> Self::Reply {
@@ -91,7 +91,7 @@ impl rsm::Request<Machine> for FreezeArgs {
     }
 }
 
-impl rsm::Request<Machine> for ThawArgs {
+impl rsm::typed::Request<Machine> for ThawArgs {
     type Reply = Result<(), Error>;
 
     fn execute(self, machine: &mut Machine) -> Self::Reply {
@@ -99,7 +99,7 @@ impl rsm::Request<Machine> for ThawArgs {
     }
 }
 
-impl rsm::Request<Machine> for InstallArgs {
+impl rsm::typed::Request<Machine> for InstallArgs {
     type Reply = Result<(), Error>;
 
     fn execute(self, machine: &mut Machine) -> Self::Reply {
@@ -108,7 +108,7 @@ impl rsm::Request<Machine> for InstallArgs {
     }
 }
 
-impl rsm::Request<Machine> for DeleteArgs {
+impl rsm::typed::Request<Machine> for DeleteArgs {
     type Reply = Result<(), Error>;
 
     fn execute(self, machine: &mut Machine) -> Self::Reply {

@@ -17,7 +17,8 @@ mod stopped;
 mod versioned_writer;
 
 use kvapi::{Error, GetArgs, PutArgs, Version};
-use rsm::{Request as _, Snapshot as _};
+use rsm::Snapshot as _;
+use rsm::typed::Request as _;
 use shardkv::group::Machine;
 use shardkv::messages::{
     CHUNK_BYTES, Chunk, CopyArgs, DeleteArgs, FreezeArgs, InstallArgs, ThawArgs,

@@ -10,7 +10,8 @@ use std::time::Duration;
 use kvapi::{Clerk as _, Error, Version};
 use shardkv::group::{Options, ShardServer};
 use shardkv::{Connect, Gid, ShardClerk, ShardConfig, ShardController};
-use tester::{Cluster, ClusterOptions, Group, Hosted, ServerName, ServerSetup, hosted, lab_test};
+use tester::parts::Hosted;
+use tester::{Cluster, ClusterOptions, Group, ServerName, ServerSetup, hosted, lab_test};
 
 use crate::load::{self, MAX_RAFT_STATE};
 

@@ -9,8 +9,9 @@ use std::time::Duration;
 use kvapi::{Clerk as _, Error, Version};
 use labrt::channel::{self, Sender};
 use shardkv::ShardId;
+use tester::fatal;
 use tester::kv::{TestClerk, is_answer};
-use tester::{Findings, fatal};
+use tester::safety::Findings;
 
 use crate::harness::Fixture;
 

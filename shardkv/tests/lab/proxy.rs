@@ -18,11 +18,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvapi::Error;
-use labrpc::{Answer, ClientEnd, Request, Transport};
+use labrpc::ClientEnd;
+use labrpc::transport::{Answer, Request, Transport};
 use labrt::events::{self, Fault};
 use parking_lot::Mutex;
 use shardkv::Connect;
-use tester::{Client, ServerName, run_time};
+use tester::timeline::run_time;
+use tester::{Client, ServerName};
 
 pub use recent::{RecentCalls, Reply, RequestCounts, SentRequest};
 

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use shardkv::Gid;
-use tester::{assert_eq, lab_test, violation};
+use tester::safety::violation;
+use tester::{assert_eq, lab_test};
 
 use crate::harness::{Fixture, Setup, first_config};
 

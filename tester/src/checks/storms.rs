@@ -24,7 +24,9 @@ use labrpc::observer::{Message, Observer};
 use labrt::{Node, Persister};
 use parking_lot::Mutex;
 
-use crate::{Facts, Finding, Findings, run_time};
+use crate::Facts;
+use crate::safety::{Finding, Findings};
+use crate::timeline::run_time;
 
 /// The number of requests that a server may get in quick succession without any effect. With many
 /// more, the run would be too long to repeat for its report.

@@ -10,7 +10,8 @@ use labrt::Node;
 use super::Cluster;
 use super::annotations::Kind;
 use super::group::Group;
-use crate::{Finding, Findings, fatal};
+use crate::fatal;
+use crate::safety::{Finding, Findings};
 
 /// Virtual time after which a task of a killed server counts as a leak. It is longer than any call
 /// in the course's tests.
@@ -37,7 +38,7 @@ impl Cluster {
             return;
         }
 
-        let killed_at = crate::run_time();
+        let killed_at = crate::timeline::run_time();
         let deadline = labrt::now() + LEAK_TIMEOUT;
         // Most tasks end at once, so the pauses start short, and double up to a second.
         let mut pause = Duration::from_millis(1);

@@ -62,7 +62,7 @@ impl Cluster {
     }
 
     /// Prints the `Passed` line, with the statistics since [`begin`](Cluster::begin). Prints
-    /// nothing if the test has failed or has [skipped](crate::skip_check) a check.
+    /// nothing if the test has failed or has [skipped](crate::verdicts::skip_check) a check.
     ///
     /// It first checks each [`History`](crate::History) that has unchecked answers.
     #[track_caller]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use labrt::sim::Stalls;
 
 /// Stalls tasks of the code in `folder` (such as `"rsm/src"`) until the result is dropped. On
-/// threads, nothing stalls, and the test is reported as [skipped](crate::simulator_can).
+/// threads, nothing stalls, and the test is reported as [skipped](crate::verdicts::simulator_can).
 ///
 /// A task can stall at a point where it holds no lock and is about to take one, send a message or
 /// save state, provided that this point or the line that spawned the task is in `folder`. One in
@@ -13,7 +13,7 @@ use labrt::sim::Stalls;
 /// but at most an hour. An election fits into such a stall, so it exposes code that checks a
 /// condition while it holds the lock, releases the lock, and then acts on the stale result.
 pub fn stall_tasks(folder: &'static str, one_in: u32, longest: Duration) -> Stalling {
-    if crate::simulator_can("stall a task") {
+    if crate::verdicts::simulator_can("stall a task") {
         labrt::sim::set_stalls(Some(Stalls::new(folder, one_in, longest)));
     }
     Stalling(())

@@ -14,8 +14,9 @@ use labrt::JoinHandle;
 use super::append::{AppendHarness, Unversioned};
 use super::clerk::TestClerk;
 use super::harness::{Api, Harness, KvHarness, Versioned};
+use crate::fatal;
 use crate::randstring::any_text;
-use crate::{fatal, run_time};
+use crate::timeline::run_time;
 
 /// The average time between two turns of all clerks together, in ms.
 const PACE_MS: u64 = 60;

@@ -15,7 +15,8 @@ use super::workload::{ClientResult, make_keys};
 use super::wrong_results::is_answer;
 use crate::cluster::GROUP_0;
 use crate::cluster::group::Group;
-use crate::{fatal, violation};
+use crate::fatal;
+use crate::safety::violation;
 
 /// The number of rounds in the scenario.
 const ROUNDS: usize = 3;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use runner::Finding;
 
-use crate::run_time;
+use crate::timeline::run_time;
 
 /// A clerk may give up this early, instead of pausing beyond its deadline.
 pub(super) const EARLY_MARGIN: Duration = Duration::from_millis(200);

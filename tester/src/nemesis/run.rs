@@ -179,7 +179,7 @@ fn report_missing_faults(schedule: &Schedule) {
     let all = schedule.faults.len();
     let what = "pause a server or change its clock";
     if missing == all {
-        crate::simulator_can(what); // it cannot, so this reports the test as skipped
+        crate::verdicts::simulator_can(what); // it cannot, so this reports the test as skipped
     } else {
         let line =
             format!("  {missing} of {all} faults are left out: only the simulator can {what}");

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use tester::{Annotation, Annotations, Cluster, ClusterOptions, Kind};
+use tester::timeline::{Annotation, Annotations, Kind};
+use tester::{Cluster, ClusterOptions};
 
 use crate::service::reach_server;
 use crate::support::assert_passes;
@@ -63,11 +64,11 @@ fn faults_are_noted_by_the_cluster_itself() {
         ];
         // These must appear in this order. Restarts and connects at the same instant leave very
         // short annotations in between, which are ignored.
-        let mut fault_row = row(cluster.annotations(), tester::FAULT_ROW);
+        let mut fault_row = row(cluster.annotations(), tester::timeline::FAULT_ROW);
         fault_row.retain(|line| expected.contains(&line.as_str()));
         assert_eq!(fault_row, expected);
 
-        let test_row = row(cluster.annotations(), tester::TEST_ROW);
+        let test_row = row(cluster.annotations(), tester::timeline::TEST_ROW);
         assert_eq!(test_row, ["60..60 test passed"]);
     });
 }

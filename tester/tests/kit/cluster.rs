@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use labrpc::CallError;
-use tester::{Backend, ServerName, TestOptions, lab_test};
+use tester::verdicts::Backend;
+use tester::{ServerName, TestOptions, lab_test};
 
 use crate::service::{
     Count, CounterProbe, call_counter, counter_cluster, counter_server, observed_counter_cluster,
@@ -44,7 +45,7 @@ fn a_server_that_is_shut_down_is_killed_and_does_not_answer() {
 /// `lab_test!` takes its back end from the environment, whereas this test always uses threads.
 #[test]
 fn calls_and_shutdowns_work_on_threads() {
-    let outcome = tester::run(Backend::Threads, 0, &TestOptions::default(), || {
+    let outcome = tester::verdicts::run(Backend::Threads, 0, &TestOptions::default(), || {
         let (cluster, probe) = observed_counter_cluster(2);
         let client = cluster.make_client();
         assert_eq!(call_counter(&client, 1).unwrap(), 1);

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goldenscript::{Command, Context};
-use tester::{Backend, Cluster, ClusterOptions, Lines, TestOptions};
+use tester::parts::Lines;
+use tester::verdicts::Backend;
+use tester::{Cluster, ClusterOptions, TestOptions};
 
 use crate::service::{call_counter, counter_server};
 use crate::support::without_wall_time;
@@ -73,7 +75,8 @@ impl goldenscript::Runner for Script {
 
     fn run(&mut self, command: &Command, _context: &Context) -> Result<String, Box<dyn Error>> {
         let part = Part::parse(command)?;
-        let outcome = tester::run(Backend::Sim, SEED, &TestOptions::default(), move || part.run());
+        let outcome =
+            tester::verdicts::run(Backend::Sim, SEED, &TestOptions::default(), move || part.run());
 
         let mut printed = String::new();
         for line in outcome.output.lines() {

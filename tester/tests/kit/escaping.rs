@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use tester::{Finding, Findings};
+use tester::safety::{Finding, Findings};
 
 use crate::support::{idle_cluster, run_test};
 

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use labrpc::LinkFaults;
-use tester::{Cluster, ClusterOptions, Finding, Findings, History, ServerName, TestOptions, fatal};
+use tester::safety::{Finding, Findings};
+use tester::{Cluster, ClusterOptions, History, ServerName, TestOptions, fatal};
 
 use crate::service::{
     Count, Delivery, Flaw, Get, counter_server, kv_cluster, observed_counter_cluster,
@@ -60,7 +61,7 @@ fn the_steps_of_a_finding_are_numbered_and_its_scenario_stands_apart() {
         // The steps are added out of order, so the story must sort them.
         let finding = Finding::new("order", "S1 skips 4")
             .scenario("a restart")
-            .step(tester::run_time(), ["server-0-1"], "S1 executes 5")
+            .step(tester::timeline::run_time(), ["server-0-1"], "S1 executes 5")
             .step(Duration::from_secs(1), ["server-0-0"], "S0 executes 4");
         Findings::of_run().fail(finding);
     });

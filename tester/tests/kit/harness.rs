@@ -41,7 +41,7 @@ struct Counts {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 struct Increment(u64);
 
-impl rsm::Request<Counts> for Increment {
+impl rsm::typed::Request<Counts> for Increment {
     type Reply = u64;
 
     fn execute(self, machine: &mut Counts) -> u64 {
@@ -58,7 +58,7 @@ const DIVERGING_KEY: u64 = 77;
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 struct Diverge;
 
-impl rsm::Request<Counts> for Diverge {
+impl rsm::typed::Request<Counts> for Diverge {
     type Reply = ();
 
     fn execute(self, machine: &mut Counts) {
@@ -70,7 +70,7 @@ impl rsm::Request<Counts> for Diverge {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 struct Dawdle(u64);
 
-impl rsm::Request<Counts> for Dawdle {
+impl rsm::typed::Request<Counts> for Dawdle {
     type Reply = ();
 
     fn execute(self, _: &mut Counts) {

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use porcupine::Step;
 use runner::Stopwatch;
-use tester::{Backend, Cluster, History, TestOptions, Verdict};
+use tester::verdicts::{Backend, Verdict};
+use tester::{Cluster, History, TestOptions};
 
 use crate::support::{assert_contains, idle_cluster, report_of};
 
@@ -50,7 +51,7 @@ impl porcupine::Model for Slow {
 fn check_slow_history(operations: usize, limits: CpuLimits) -> Verdict {
     let CpuLimits { runaway, standstill } = limits;
     let options = TestOptions::default().without_pauses().cpu_limits(runaway, standstill);
-    let outcome = tester::run(Backend::Sim, 1, &options, move || {
+    let outcome = tester::verdicts::run(Backend::Sim, 1, &options, move || {
         let cluster = idle_cluster(1);
         let history = History::new(&cluster, Slow);
         let client = history.new_client();
@@ -115,7 +116,7 @@ fn assert_ends(expected: Ending, body: fn(&Cluster, History<Echo>)) {
     };
 
     for backend in [Backend::Sim, Backend::Threads] {
-        let run = tester::run(backend, 1, &TestOptions::default(), move || {
+        let run = tester::verdicts::run(backend, 1, &TestOptions::default(), move || {
             let cluster = idle_cluster(1);
             body(&cluster, History::new(&cluster, Echo));
         });

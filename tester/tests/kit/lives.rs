@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use labrpc::{CallError, Method, Service};
 use labrt::{Mutex, Persister};
+use tester::parts::Hosted;
+use tester::verdicts::Backend;
 use tester::{
-    Backend, Client, Cluster, ClusterOptions, Hosted, ServerName, ServerSetup, TestOptions, hosted,
-    lab_test,
+    Client, Cluster, ClusterOptions, ServerName, ServerSetup, TestOptions, hosted, lab_test,
 };
 
 use crate::support::{assert_passes, report_of};
@@ -95,7 +96,7 @@ fn a_crash_kills_without_telling() {
 
 #[test]
 fn threads_cannot_crash() {
-    let outcome = tester::run(Backend::Threads, 1, &TestOptions::default(), || {
+    let outcome = tester::verdicts::run(Backend::Threads, 1, &TestOptions::default(), || {
         let cluster = Cluster::new(ClusterOptions::new(1), disk_server);
         assert_eq!(cluster.group(0).crash_server(0), Err(labrt::CrashError::NotSimulated));
         assert!(cluster.group(0).is_running(0));

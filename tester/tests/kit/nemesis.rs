@@ -9,8 +9,8 @@ mod shrinking;
 use std::collections::BTreeSet;
 
 use runner::Settings;
-use tester::Backend;
 use tester::nemesis::{self, Fault, FaultKind, Limits, Schedule};
+use tester::verdicts::Backend;
 
 use crate::support::{assert_contains, run_test_with};
 
@@ -144,9 +144,10 @@ fn only_the_unknown_fields_of_a_fault_get_a_warning() {
         {"at_ms":1,"lasts_ms":1,"kind":"slow-disk","who":"all","write_us":1,"up_to_us":0},
         {"at_ms":1,"lasts_ms":1,"kind":"slow-disk","who":"all","write_us":1,"up_to_ms":9},
         {"at_ms":1,"lasts_ms":1,"kind":"chain","who":"all"}"#;
-    let run = tester::run(Backend::Sim, 1, &nemesis::replay(&schedule_json(3, faults)), || {
-        assert_eq!(nemesis::schedule(&Limits::default()).faults.len(), 4);
-    });
+    let run =
+        tester::verdicts::run(Backend::Sim, 1, &nemesis::replay(&schedule_json(3, faults)), || {
+            assert_eq!(nemesis::schedule(&Limits::default()).faults.len(), 4);
+        });
 
     assert_eq!(run.verdict.report(), "");
     assert_eq!(run.output.matches("warning: ").count(), 3, "{}", run.output);

@@ -10,7 +10,8 @@ use labrpc::{ClientEnd, Method, Responder, Service};
 use labrt::{Persister, Write};
 use tester::nemesis::{Limits, Nemesis, Schedule};
 use tester::oracle::Budgets;
-use tester::{Cluster, ClusterOptions, GROUP_0, Hosted, ServerSetup, hosted};
+use tester::parts::Hosted;
+use tester::{Cluster, ClusterOptions, GROUP_0, ServerSetup, hosted};
 
 use crate::support::report_of;
 

@@ -7,8 +7,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use runner::Settings;
+use tester::TestOptions;
 use tester::kv::{GenericTest, Legality, Op, judge_history};
-use tester::{Backend, TestOptions};
+use tester::verdicts::Backend;
 
 use crate::service::{Delivery, Flaw, kv_cluster, kv_harness};
 use crate::support::run_test_with;
@@ -22,8 +23,11 @@ fn busy_test() {
     test.run(&harness);
 }
 
-fn run_with_seed(seed: u64, body: impl Fn() + Clone + Send + Sync + 'static) -> tester::Outcome {
-    tester::run(Backend::Sim, seed, &TestOptions::default(), body)
+fn run_with_seed(
+    seed: u64,
+    body: impl Fn() + Clone + Send + Sync + 'static,
+) -> tester::verdicts::Outcome {
+    tester::verdicts::run(Backend::Sim, seed, &TestOptions::default(), body)
 }
 
 /// Two runs with the same seed are identical, and runs with different seeds differ.
@@ -66,7 +70,7 @@ fn the_same_body_on_threads() {
         harness.cleanup();
     };
 
-    let outcome = tester::run(Backend::Threads, 0, &TestOptions::default(), body);
+    let outcome = tester::verdicts::run(Backend::Threads, 0, &TestOptions::default(), body);
     assert!(outcome.verdict.is_pass(), "{}", outcome.verdict.report());
     assert_eq!((outcome.seed, outcome.trace_hash), (None, None));
     assert!(!outcome.output.contains("virtual"), "{}", outcome.output);

@@ -16,7 +16,8 @@ use kvapi::{Clerk, Error, GetArgs, GetReply, PutArgs, PutReply, Version, Version
 use labrpc::{CallError, ClientEnd, Method, Service};
 use labrt::{Instant, Mutex};
 use tester::kv::KvHarness;
-use tester::{Client, Cluster, ClusterOptions, Hosted, ServerName, ServerSetup, hosted};
+use tester::parts::Hosted;
+use tester::{Client, Cluster, ClusterOptions, ServerName, ServerSetup, hosted};
 
 // ---- the key/value service ----
 

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use runner::{Mode, Settings};
-use tester::{Backend, Cluster, TestOptions, fatal};
+use tester::verdicts::Backend;
+use tester::{Cluster, TestOptions, fatal};
 
 use crate::support::{assert_contains, idle_cluster, report_of, run_test_with};
 
@@ -28,7 +29,8 @@ fn relies_on_a_clock() {
 
 #[test]
 fn a_test_that_changes_a_clock_is_skipped_on_threads() {
-    let run = |backend| tester::run(backend, 1, &TestOptions::default(), relies_on_a_clock);
+    let run =
+        |backend| tester::verdicts::run(backend, 1, &TestOptions::default(), relies_on_a_clock);
 
     let simulated = run(Backend::Sim);
     assert!(simulated.skips.is_empty(), "{simulated:?}");
@@ -43,9 +45,9 @@ fn a_test_that_changes_a_clock_is_skipped_on_threads() {
 
 #[test]
 fn a_skip_hides_no_earlier_failure() {
-    let outcome = tester::run(Backend::Threads, 1, &TestOptions::default(), || {
+    let outcome = tester::verdicts::run(Backend::Threads, 1, &TestOptions::default(), || {
         runner::current().fail("wrong".to_owned());
-        tester::require_simulator("pause a server");
+        tester::verdicts::require_simulator("pause a server");
     });
     assert_contains(outcome.verdict.report(), "wrong");
 }
@@ -53,7 +55,7 @@ fn a_skip_hides_no_earlier_failure() {
 #[test]
 fn a_skip_hides_no_later_failure() {
     let report = report_of(|| {
-        tester::skip_check("the solution has its own RPCs");
+        tester::verdicts::skip_check("the solution has its own RPCs");
         fatal!("wrong");
     });
     assert_contains(&report, "wrong");
@@ -67,7 +69,7 @@ fn single_runs_and_sweeps_name_the_reason() {
         settings.mode = mode;
         let judgement = run_test_with("own_rpcs", &settings, || {
             let cluster = begin_test();
-            tester::skip_check("the solution has its own RPCs");
+            tester::verdicts::skip_check("the solution has its own RPCs");
             cluster.end();
         });
 

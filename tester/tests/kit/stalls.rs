@@ -10,7 +10,7 @@ use crate::support::simulate_without_pauses;
 fn only_tasks_of_the_folder_stall_and_only_without_a_lock() {
     let seconds_with_stalls_in = |folder| {
         let outcome = simulate_without_pauses(move || {
-            let stalling = tester::stall_tasks(folder, 1, Duration::from_secs(2));
+            let stalling = tester::stalls::stall_tasks(folder, 1, Duration::from_secs(2));
             let task = || {
                 let outer = labrt::Mutex::new(());
                 let inner = labrt::Mutex::new(());

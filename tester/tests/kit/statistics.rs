@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use tester::{Backend, Cluster, ClusterOptions, TestOptions, fatal};
+use tester::verdicts::Backend;
+use tester::{Cluster, ClusterOptions, TestOptions, fatal};
 
 use crate::service::{call_counter, counter_cluster, reach_server};
 use crate::support::{simulate, without_wall_time};
@@ -15,7 +16,7 @@ const SEED: u64 = 3;
 
 /// Runs a test that must pass, and returns the lines that it prints.
 fn run_passing(body: fn()) -> Vec<String> {
-    let outcome = tester::run(Backend::Sim, SEED, &TestOptions::default(), body);
+    let outcome = tester::verdicts::run(Backend::Sim, SEED, &TestOptions::default(), body);
     assert!(outcome.verdict.is_pass(), "{}", outcome.verdict.report());
     outcome.output.lines().map(|line| without_wall_time(line).to_owned()).collect()
 }
@@ -65,7 +66,7 @@ fn parts_are_counted_each_on_its_own() {
 /// Each of the two clusters has one operation and four RPCs, the last one after its part has ended.
 #[test]
 fn totals_of_a_run_count_all_its_clusters() {
-    let outcome = tester::run(Backend::Sim, SEED, &TestOptions::default(), || {
+    let outcome = tester::verdicts::run(Backend::Sim, SEED, &TestOptions::default(), || {
         for _ in 0..2 {
             let cluster = counter_cluster(1);
             let client = cluster.make_client();
@@ -84,7 +85,7 @@ fn totals_of_a_run_count_all_its_clusters() {
 
 #[test]
 fn totals_of_a_failed_run_count_its_calls() {
-    let outcome = tester::run(Backend::Sim, SEED, &TestOptions::default(), || {
+    let outcome = tester::verdicts::run(Backend::Sim, SEED, &TestOptions::default(), || {
         let cluster = counter_cluster(1);
         call_counter(&cluster.make_client(), 0).unwrap();
 

@@ -3,16 +3,17 @@
 use std::collections::BTreeSet;
 
 use runner::{Judgement, Settings, TestId};
-use tester::{Backend, Cluster, ClusterOptions, Outcome, TestOptions};
+use tester::verdicts::{Backend, Outcome};
+use tester::{Cluster, ClusterOptions, TestOptions};
 
 /// Runs `body` once in the simulator, with seed 1.
 pub(crate) fn simulate(body: impl Fn() + Send + Sync + 'static) -> Outcome {
-    tester::run(Backend::Sim, 1, &TestOptions::default(), body)
+    tester::verdicts::run(Backend::Sim, 1, &TestOptions::default(), body)
 }
 
 /// Runs `body` once, without the random delays of tasks, so that its times are exact.
 pub(crate) fn simulate_without_pauses(body: impl Fn() + Send + Sync + 'static) -> Outcome {
-    tester::run(Backend::Sim, 1, &TestOptions::default().without_pauses(), body)
+    tester::verdicts::run(Backend::Sim, 1, &TestOptions::default().without_pauses(), body)
 }
 
 /// Simulates `body`, and returns the report of its failure, which is empty if it passes.

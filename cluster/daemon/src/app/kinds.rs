@@ -7,7 +7,7 @@ use std::iter::FusedIterator;
 use std::marker::PhantomData;
 
 use labrt::Persister;
-use raft::Directory;
+use raft::membership::Directory;
 use rsm::exactly_once::{self, ExactlyOnce, Service};
 use rsm::timed::{self, Clocked, Timed};
 use rsm::{Error, Options, Rsm, StateMachine};

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrpc::{Answer, CallError, Request, Transport};
+use labrpc::CallError;
+use labrpc::transport::{Answer, Request, Transport};
 use labrt::Mutex;
 use labrt::channel::{Receiver, RecvTimeoutError};
 

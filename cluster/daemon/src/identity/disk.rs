@@ -4,8 +4,9 @@
 //! each later log entry. The header also says how far the server has taken part so far ([`Past`]).
 
 use labrt::Persister;
+use raft::Term;
 use raft::consensus::Past;
-use raft::{SavedHeader, Term};
+use raft::offline::SavedHeader;
 
 /// How much Raft has saved on a disk.
 #[derive(Clone, Copy, Debug)]

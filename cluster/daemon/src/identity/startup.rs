@@ -9,7 +9,7 @@
 use std::path::Path;
 
 use labrt::{Persister, Write};
-use raft::SavedHeader;
+use raft::offline::SavedHeader;
 
 use super::directory::DataDir;
 use super::disk::{DiskSummary, last_entry};

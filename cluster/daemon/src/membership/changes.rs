@@ -16,7 +16,9 @@ use std::time::Duration;
 
 use labrpc::{CallError, ClientEnd};
 use raft::consensus::ChangeRejected;
-use raft::{Change, ChangeError, ChangeMembers, Raft, ServerId};
+use raft::membership::{Change, ChangeError};
+use raft::rpc::ChangeMembers;
+use raft::{Raft, ServerId};
 
 use crate::client::affinity::ClusterDigest;
 use crate::config::for_clients;

@@ -32,7 +32,8 @@ use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
-use labrpc::{Answer, CallError, Request, Transport};
+use labrpc::CallError;
+use labrpc::transport::{Answer, Request, Transport};
 use labrt::events::rpc;
 use labrt::{Condvar, Instant, Mutex};
 

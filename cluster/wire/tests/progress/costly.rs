@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use labrpc::{Method, Servers};
-use rsm::{Options, Query, Reads, Rsm};
+use rsm::typed::Query;
+use rsm::{Options, Reads, Rsm};
 use serde::{Deserialize, Serialize};
 
 use crate::group::Group;
@@ -32,7 +33,7 @@ impl From<Request> for Work {
     }
 }
 
-impl rsm::Request<Costly> for Work {
+impl rsm::typed::Request<Costly> for Work {
     type Reply = ();
 
     fn execute(self, machine: &mut Costly) {

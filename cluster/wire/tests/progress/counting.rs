@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use labrpc::{Answer, ClientEnd, Method, Transport};
+use labrpc::transport::{Answer, Transport};
+use labrpc::{ClientEnd, Method};
 use parking_lot::Mutex;
 use raft::messages::AppendEntriesArgs;
-use raft::{AppendEntries, Index, Term};
+use raft::rpc::AppendEntries;
+use raft::{Index, Term};
 
 /// The entries that one server was sent.
 #[derive(Default)]
@@ -24,7 +26,7 @@ pub(crate) struct CountingLink {
 }
 
 impl Transport for CountingLink {
-    fn send(&self, request: labrpc::Request, answer: Answer) {
+    fn send(&self, request: labrpc::transport::Request, answer: Answer) {
         if request.method == AppendEntries::METHOD {
             let args: AppendEntriesArgs = labgob::decode(&request.args).unwrap();
             let mut received = self.received.lock();

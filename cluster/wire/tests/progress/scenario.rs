@@ -68,7 +68,7 @@ struct Performance {
 
 /// Takes the service `S` through all phases.
 pub(crate) fn run<S: Service>(environment: Environment) {
-    if !tester::simulator_can("measure the capacity of a service") {
+    if !tester::verdicts::simulator_can("measure the capacity of a service") {
         return;
     }
     let environment = &environment;

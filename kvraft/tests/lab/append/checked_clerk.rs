@@ -7,7 +7,9 @@ use std::time::Duration;
 use kvapi::Error;
 use labrpc::ClientEnd;
 use labrt::Instant;
-use tester::{Client, Finding, Findings, run_time};
+use tester::Client;
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
 
 use super::Clerk;
 use crate::harness::call_record::{Call, Penalty, Protocol, Recorder, Reply};

@@ -142,7 +142,7 @@ fn one_key(test: &GenericTest) {
     let value = harness.get(&clerk, "k");
     check_concurrent_appends(&value, &vec![APPENDS; test.clients]);
     if value.len() != test.clients * APPENDS * element(0, 0).len() {
-        tester::violation!("the value has more than the clients have appended: {value}");
+        tester::safety::violation!("the value has more than the clients have appended: {value}");
     }
     harness.cleanup();
 }

@@ -5,8 +5,9 @@
 
 use kvraft::Reads;
 use kvraft::append::{Clerk, KvServer, Machine, Options, SESSION_WINDOW};
+use tester::Cluster;
 use tester::kv::append::AppendHarness;
-use tester::{Cluster, Lines};
+use tester::parts::Lines;
 
 use crate::harness::{Running, Servers};
 

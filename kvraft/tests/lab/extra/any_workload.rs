@@ -12,7 +12,8 @@ use std::time::Duration;
 use labrpc::LinkFaults;
 use rsm::StateMachine;
 use tester::kv::{AnyWorkload, Api, Harness, KvHarness};
-use tester::{Cluster, Group, lab_test, run_time};
+use tester::timeline::run_time;
+use tester::{Cluster, Group, lab_test};
 
 use super::large_values_4c::check_logs_are_trimmed;
 use crate::harness::call_record::Penalty;

@@ -5,7 +5,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use kvapi::Version;
-use tester::{Finding, Findings, Group, lab_test, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
+use tester::{Group, lab_test};
 
 use crate::harness::{MAX_RAFT_STATE, Servers};
 

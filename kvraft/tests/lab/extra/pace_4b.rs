@@ -8,7 +8,9 @@ use std::time::Duration;
 use kvapi::{Error, Version};
 use labrpc::LinkFaults;
 use labrt::Instant;
-use tester::{Client, Finding, Findings, TestOptions, assert_eq, lab_test, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
+use tester::{Client, TestOptions, assert_eq, lab_test};
 
 use crate::harness::Servers;
 use crate::harness::call_record::{DEADLINE_SLACK, Penalty};
@@ -80,7 +82,7 @@ pub fn check_calls_time_out(
             check(name, took);
         }
         if result.is_ok() {
-            tester::violation!("`{name}` gave OK while no leader answers");
+            tester::safety::violation!("`{name}` gave OK while no leader answers");
         }
         assert_eq!(result, Err(Error::TimedOut), "`{name}` while no leader answers");
     };

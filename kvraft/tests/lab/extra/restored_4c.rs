@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use kvapi::Version;
 use tester::kv::{Answer, KvHarness, is_answer};
-use tester::{Finding, Findings, lab_test};
+use tester::lab_test;
+use tester::safety::{Finding, Findings};
 
 use crate::harness::call_record::Penalty;
 use crate::harness::{MAX_RAFT_STATE, Servers};

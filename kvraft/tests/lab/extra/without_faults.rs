@@ -12,7 +12,9 @@ use labrpc::LinkFaults;
 use labrt::JoinHandle;
 use raft::Status;
 use tester::kv::KvHarness;
-use tester::{Cluster, Finding, Findings, TestOptions, lab_test, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
+use tester::{Cluster, TestOptions, lab_test};
 
 use super::any_workload::Latencies;
 use super::large_values_4c::check_logs_are_trimmed;
@@ -192,7 +194,7 @@ fn versioned_client(harness: &KvHarness, key: String) -> Client {
 }
 
 fn run_without_faults(title: &str, max_raft_state: Option<usize>, penalty: Penalty) {
-    tester::require_simulator("measure short times");
+    tester::verdicts::require_simulator("measure short times");
     penalty.enforce();
     let servers = Servers { max_raft_state, ..Servers::new(labrt::random_range(3..=7)) };
     let (harness, replicas) = servers.start_versioned(title);

@@ -15,8 +15,9 @@ use kvraft::versioned::{Clerk, KvServer};
 use labrpc::LinkFaults;
 use labrt::events::raft::{Message, State, What};
 use labrt::events::{self, Event, Record, Sink, rpc};
-use rsm::Query as _;
-use tester::{Backend, ServerName, TestOptions};
+use rsm::typed::Query as _;
+use tester::verdicts::Backend;
+use tester::{ServerName, TestOptions};
 
 use crate::harness::{Found, Servers, Versioned};
 
@@ -34,11 +35,15 @@ const POLL: Duration = Duration::from_millis(1);
 fn the_figure_of_a_lost_reply_is_current() {
     let recorder = Arc::new(Recorder::default());
     let sink = Arc::clone(&recorder);
-    let run =
-        tester::run(Backend::Sim, SEED, &TestOptions::default().without_pauses(), move || {
+    let run = tester::verdicts::run(
+        Backend::Sim,
+        SEED,
+        &TestOptions::default().without_pauses(),
+        move || {
             let _listening = events::listen(Arc::clone(&sink) as _);
             lose_a_reply(&sink);
-        });
+        },
+    );
     assert!(run.verdict.is_pass(), "{}", run.verdict.report());
 
     let recorded = recorder.recording.lock().frames.join("\n");

@@ -14,7 +14,7 @@ use crate::harness::{MAX_RAFT_STATE, Versioned, set_up};
 fn a_slow_follower_gets_time_to_trim_its_log_4c() {
     // With pauses, the follower could need longer for its backlog than the scenario waits.
     lab_test!(TestOptions::default().without_pauses(), || {
-        tester::require_simulator("time a stall so closely");
+        tester::verdicts::require_simulator("time a stall so closely");
         let part = "4C a slow follower";
         let test = GenericTest { servers: 3, crash: true, ..with_snapshots(part) };
         let (harness, replicas) = set_up(&test);

@@ -10,7 +10,8 @@ use kvapi::{Clerk as _, Error, Version};
 use labrpc::LinkFaults;
 use labrt::{Instant, JoinHandle};
 use tester::kv::{AnyWorkload, KvHarness, TestClerk};
-use tester::{fatal, lab_test, violation};
+use tester::safety::violation;
+use tester::{fatal, lab_test};
 
 use crate::harness::{Network, set_up_strict};
 

@@ -9,7 +9,8 @@ use kvapi::{Clerk as _, Error, Version};
 use labrpc::LinkFaults;
 use labrt::Instant;
 use tester::kv::check_result;
-use tester::{Group, TestOptions, assert_eq, fatal, lab_test, violation};
+use tester::safety::violation;
+use tester::{Group, TestOptions, assert_eq, fatal, lab_test};
 
 use super::any_workload::EARLY_MARGIN;
 use crate::harness::{Network, set_up_strict};
@@ -57,7 +58,7 @@ const MIN_REQUESTS: u64 = 14;
 #[test]
 fn a_clerk_pauses_only_briefly_2() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        tester::require_simulator("time a clerk's pauses");
+        tester::verdicts::require_simulator("time a clerk's pauses");
         let harness = set_up_strict("many retries in a row", Network::Reliable);
         let clerk = harness.make_clerk();
         let servers = harness.cluster().group(0);

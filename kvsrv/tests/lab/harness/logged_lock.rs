@@ -21,7 +21,8 @@ use kvsrv::{Lock, NotAcquired, NotHeld};
 use labrt::Instant;
 use parking_lot::Mutex;
 use tester::kv::TestClerk;
-use tester::{Client, Facts, Findings};
+use tester::safety::Findings;
+use tester::{Client, Facts};
 
 pub use self::call::Method;
 use self::call::{Operation, Put};

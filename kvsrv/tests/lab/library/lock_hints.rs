@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use kvapi::{Clerk, Error, Version};
 use labrt::Instant;
+use tester::TestOptions;
 use tester::kv::KvHarness;
-use tester::{Backend, TestOptions};
+use tester::verdicts::Backend;
 
 use crate::extra::lock_names::NamedLock;
 use crate::harness::{Network, set_up};
@@ -49,7 +50,8 @@ fn acquire(holder: Option<&'static str>) {
 
 fn failure_report(holder: Option<&'static str>) -> String {
     let seed = 1;
-    let run = tester::run(Backend::Sim, seed, &TestOptions::default(), move || acquire(holder));
+    let run =
+        tester::verdicts::run(Backend::Sim, seed, &TestOptions::default(), move || acquire(holder));
 
     let report = run.verdict.report();
     assert!(report.contains("the lock a is free"), "{report}");

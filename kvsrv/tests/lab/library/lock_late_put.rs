@@ -21,7 +21,7 @@ const ACQUIRE_LIMIT: Duration = Duration::from_secs(10);
 
 /// Returns an object whose `acquire_until` has just timed out, while its Put is on its way.
 fn abandon_a_put(harness: &KvHarness) -> Lock<TestClerk> {
-    tester::require_simulator("time a Put in flight");
+    tester::verdicts::require_simulator("time a Put in flight");
     let clerk = harness.make_clerk();
     let lock = Lock::new(clerk.clone(), LOCK_NAME);
 
@@ -115,7 +115,7 @@ fn compete_with_deadlines() {
 #[test]
 fn clients_that_give_up_never_orphan_the_lock() {
     lab_test!(|| {
-        tester::require_simulator("run for a minute in no time");
+        tester::verdicts::require_simulator("run for a minute in no time");
         compete_with_deadlines();
     });
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 use kvapi::{Clerk, Error, Version};
 use labrt::Instant;
 use tester::kv::{KvHarness, TestClerk};
-use tester::{Backend, TestOptions, fatal};
+use tester::verdicts::Backend;
+use tester::{TestOptions, fatal};
 
 use super::{assert_in_order, full_report};
 use crate::harness::logged_lock::{LoggedClerk, Method, latest_calls};
@@ -144,7 +145,7 @@ fn a_lock_may_wait_for_a_holder_and_for_a_slow_rival() {
 
 #[test]
 fn a_lock_that_recovers_after_many_retries_passes() {
-    let run = tester::run(Backend::Sim, 1, &TestOptions::default(), || {
+    let run = tester::verdicts::run(Backend::Sim, 1, &TestOptions::default(), || {
         let harness = start();
         let clerk = begin_acquire(&harness);
         let _ = clerk.put(KEY, "a", Version::ZERO);

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Put, PutReply, Version};
 use labrpc::{Method, Service};
-use tester::{Cluster, ClusterOptions, Findings, ServerName, fatal, hosted};
+use tester::safety::Findings;
+use tester::{Cluster, ClusterOptions, ServerName, fatal, hosted};
 
 use super::{assert_in_order, full_report};
 use crate::extra::retries::check_retries;

@@ -8,9 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvapi::{Put, PutArgs, PutReply, Version};
-use labrpc::{Answer, ClientEnd, Method, Request, Transport};
+use labrpc::transport::{Answer, Request, Transport};
+use labrpc::{ClientEnd, Method};
 use parking_lot::Mutex;
-use tester::{Client, Finding, Findings, run_time};
+use tester::Client;
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
 
 use crate::harness::node_name;
 

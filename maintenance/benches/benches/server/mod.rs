@@ -1,7 +1,8 @@
 //! The key/value server that several benchmarks measure.
 
 use kvraft::versioned::{KvServer, Options};
-use tester::{Hosted, ServerSetup, hosted};
+use tester::parts::Hosted;
+use tester::{ServerSetup, hosted};
 
 /// Starts a server that takes snapshots at 1,000 bytes of Raft state.
 pub fn start(setup: ServerSetup) -> Vec<Box<dyn Hosted>> {

@@ -4,7 +4,8 @@
 //! [`run_job`] checks that the output is still that of a sequential run.
 
 use mapreduce::App;
-use tester::{any_text, lab_test, require_simulator};
+use tester::verdicts::require_simulator;
+use tester::{any_text, lab_test};
 
 use crate::conditions::{Conditions, PerPhase};
 use crate::failures::Failure::{Crash, Stall};

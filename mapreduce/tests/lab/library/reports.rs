@@ -6,7 +6,8 @@
 use std::time::Duration;
 
 use labrt::Node;
-use tester::{Backend, Facts, TestOptions, assert_eq};
+use tester::verdicts::Backend;
+use tester::{Facts, TestOptions, assert_eq};
 
 use crate::story::{Event, Story};
 
@@ -16,7 +17,8 @@ const MAX_STEPS: usize = 4;
 /// Runs `body` in the simulator. Without random pauses, all times are exact.
 fn simulate(body: fn()) {
     let seed = 1;
-    let outcome = tester::run(Backend::Sim, seed, &TestOptions::default().without_pauses(), body);
+    let outcome =
+        tester::verdicts::run(Backend::Sim, seed, &TestOptions::default().without_pauses(), body);
     assert!(outcome.verdict.is_pass(), "{}", outcome.verdict.report());
 }
 

@@ -19,7 +19,7 @@ const PAGE: &str = include_str!("page.html");
 const DATA_PLACEHOLDER: &str = "/*DATA*/null";
 
 /// Draws a history that was checked with
-/// [`check_operations_verbose`](crate::check_operations_verbose).
+/// [`check_operations_verbose`](crate::details::check_operations_verbose).
 ///
 /// Also accepts the report of the plain check; the page then shows no linearizations.
 pub fn picture<M: Model>(

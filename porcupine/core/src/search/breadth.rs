@@ -69,8 +69,8 @@
 //! This file has the main loop and rules 1 to 3. [`calls`] and [`returns`] handle the two kinds of
 //! events, and [`queries`] asks the model.
 //!
-//! [`Outlook::Spent`]: crate::Outlook::Spent
-//! [`Outlook::Never`]: crate::Outlook::Never
+//! [`Outlook::Spent`]: crate::modelling::Outlook::Spent
+//! [`Outlook::Never`]: crate::modelling::Outlook::Never
 
 mod calls;
 mod queries;

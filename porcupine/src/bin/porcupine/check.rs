@@ -8,11 +8,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use porcupine::details::{
+    Annotation, check_operations_verbose, check_partitions, picture_with_names,
+};
 use porcupine::formats::{History, Notes};
 use porcupine::{
-    Annotation, Budget, Explanation, HistoryError, Model, Operation, Options, PictureOptions,
-    Report, Verdict, check_operations, check_operations_verbose, check_partitions, explain_only,
-    one_line, picture_with_names,
+    Budget, Explanation, HistoryError, Model, Operation, Options, PictureOptions, Report, Verdict,
+    check_operations, explain_only, one_line,
 };
 
 use crate::arguments::{CheckArgs, ModelName};
@@ -73,7 +75,7 @@ impl Check<'_> {
         self.refuse_empty(operations)?;
 
         // Find the verdict.
-        let search_progress = Arc::new(porcupine::Progress::new());
+        let search_progress = Arc::new(porcupine::details::Progress::new());
         self.progress.begin_check(operations.len(), &search_progress);
         self.watchdog.begin_check();
         let stop = || self.watchdog.should_stop();

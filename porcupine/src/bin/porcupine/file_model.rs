@@ -7,7 +7,8 @@
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use porcupine::{Model, Outlook, Partition, Step, Written};
+use porcupine::modelling::{Outlook, Partition};
+use porcupine::{Model, Step, Written};
 
 /// Behaves like the model `M`, except that clients may continue after a timeout.
 ///

@@ -24,8 +24,9 @@ use std::sync::atomic::Ordering;
 
 use anyhow::{Context, Result};
 use clap::Parser;
+use porcupine::details::Annotation;
 use porcupine::formats::annotations;
-use porcupine::{Annotation, one_line};
+use porcupine::one_line;
 
 use crate::arguments::{Action, CheckArgs, Command};
 use crate::check::Check;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use indicatif::{HumanDuration, ProgressBar, ProgressState, ProgressStyle};
-use porcupine::Progress;
+use porcupine::details::Progress;
 
 /// How often the progress of a check is redrawn.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
-use porcupine::Limit;
+use porcupine::details::Limit;
 
 use crate::arguments::CheckArgs;
 use crate::exit::Exit;

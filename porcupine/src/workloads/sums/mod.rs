@@ -21,7 +21,7 @@ mod search;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use porcupine_core::Partition;
+use porcupine_core::modelling::Partition;
 use porcupine_core::models::counter::{Input, Output};
 
 use super::decision::NotAccepted::{self, Illegal, Undecided};

@@ -16,7 +16,7 @@
 use std::collections::{BTreeSet, BinaryHeap};
 use std::rc::Rc;
 
-use porcupine_core::Partition;
+use porcupine_core::modelling::Partition;
 
 use super::{CounterHistory, Update};
 use crate::workloads::decision::NotAccepted::{self, Illegal, Undecided};

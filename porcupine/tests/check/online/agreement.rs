@@ -9,13 +9,11 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use porcupine::event_history::{Event, EventKind, operations_from_events};
 use porcupine::models::queue::{self, Queue};
 use porcupine::models::register::{self, Register};
 use porcupine::models::versioned_kv::{self, VersionedKv};
-use porcupine::{
-    Event, EventKind, Model, Online, Operation, Options, Step, Verdict, check_operations,
-    operations_from_events,
-};
+use porcupine::{Model, Online, Operation, Options, Step, Verdict, check_operations};
 use rand::RngExt;
 
 use crate::objects::{queue_answer, register_answer};

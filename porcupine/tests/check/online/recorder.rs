@@ -3,10 +3,9 @@
 use std::ops::Range;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use porcupine::event_history::{Event, EventKind};
 use porcupine::models::register::{Input, Output, Register};
-use porcupine::{
-    Client, Event, EventKind, Heard, Online, Options, Recorder, Verdict, check_operations,
-};
+use porcupine::{Client, Heard, Online, Options, Recorder, Verdict, check_operations};
 
 /// Passes what a recorder has heard to an online check.
 fn forward(online: &mut Online<Register>, heard: Heard<'_, Input, Output>) {

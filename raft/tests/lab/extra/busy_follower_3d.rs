@@ -3,7 +3,9 @@
 //!
 //! A scenario returns `None` if it cannot set up its situation, which is not a failure.
 
-use tester::{ClusterOptions, lab_test, require_simulator, stall_tasks};
+use tester::stalls::stall_tasks;
+use tester::verdicts::require_simulator;
+use tester::{ClusterOptions, lab_test};
 
 use super::{play_scenario, three_servers_with_snapshots};
 use crate::harness::{Fixture, NORMAL_CLOCK, heartbeats, ms, random_command, secs, wait_up_to};

@@ -80,7 +80,7 @@ fn append_before_the_replies(fixture: &Fixture) -> Option<()> {
 
     let index = fixture.propose(leader, &random_command())?.index;
     if holds_within(heartbeats(4), || fixture.count_applied(index) > 0) {
-        tester::violation!(
+        tester::safety::violation!(
             "S{leader} has committed entry {index} without a majority: no request with that entry \
              has reached a follower\n\
              hint: is matchIndex set to prevLogIndex plus the number of entries, both taken from \

@@ -9,7 +9,8 @@
 
 use std::time::Duration;
 
-use tester::{Finding, Findings, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
 
 use super::evidence::ServerEvidence;
 use crate::harness::{Fixture, heartbeats, holds_within, random_command, secs};

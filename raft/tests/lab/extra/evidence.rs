@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use raft::Role;
-use tester::{Finding, ServerName, run_time};
+use tester::ServerName;
+use tester::safety::Finding;
+use tester::timeline::run_time;
 
 use crate::harness::Fixture;
 

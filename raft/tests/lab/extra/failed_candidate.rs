@@ -28,7 +28,7 @@ fn a_candidate_with_a_failed_disk_asks_nobody() {
         // The voter can know the candidate's new term only from a RequestVote.
         let voter_term = fixture.status(voter).term;
         if Some(voter_term) > newest_term_before && fixture.status(candidate).term == voter_term {
-            tester::violation!(
+            tester::safety::violation!(
                 "S{voter} has entered T{}, the term of S{candidate}, whose writes all fail\n\
                  hint: does a candidate ask for votes although it could not save its term?",
                 voter_term.get()

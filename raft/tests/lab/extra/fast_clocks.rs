@@ -12,7 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use labrt::sim::{self, Pauses};
-use tester::{lab_test, require_simulator};
+use tester::lab_test;
+use tester::verdicts::require_simulator;
 
 use super::{STALL, three_servers, three_servers_with_snapshots};
 use crate::harness::{Fixture, NORMAL_CLOCK, Proposal, ms, random_command, secs};
@@ -112,7 +113,7 @@ fn check_indexes(fixture: &Fixture, last_index: u64, promised_indexes: &BTreeMap
             && let Some(&promised) = promised_indexes.get(&command)
             && promised != index
         {
-            tester::violation!(
+            tester::safety::violation!(
                 "a command is delivered at index {index}, but `propose` has returned index \
                  {promised} for it\n\
                  hint: is the index read under the same lock as the command is appended?"

@@ -6,7 +6,8 @@
 mod failures;
 
 use raft::ProposeError;
-use tester::{lab_test, run_time};
+use tester::lab_test;
+use tester::timeline::run_time;
 
 use self::failures::{ProposalAfterKill, WrongTerm, report_wrong_rejection};
 use super::three_servers;
@@ -21,7 +22,7 @@ use crate::harness::{
 #[test]
 fn a_late_delivery_has_the_term_of_its_entry_3b() {
     lab_test!(|| {
-        tester::Findings::of_run().enforce(crate::history::TERM_RULE);
+        tester::safety::Findings::of_run().enforce(crate::history::TERM_RULE);
         let fixture = three_servers("Test (3B): an entry is delivered in a later term");
         let _ = deliver_late(&fixture);
         fixture.finish();

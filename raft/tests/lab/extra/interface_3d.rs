@@ -5,7 +5,8 @@
 mod failures;
 
 use raft::Index;
-use tester::{lab_test, run_time};
+use tester::lab_test;
+use tester::timeline::run_time;
 
 use self::failures::{WrongSnapshotTerm, report_large_state, report_redelivery};
 use super::persist_bytes::check_persist_bytes;
@@ -37,7 +38,7 @@ fn persist_bytes_leaves_out_the_snapshot_3d() {
 #[test]
 fn a_delivered_snapshot_has_the_term_of_its_last_entry_3d() {
     lab_test!(|| {
-        tester::Findings::of_run().enforce(crate::history::TERM_RULE);
+        tester::safety::Findings::of_run().enforce(crate::history::TERM_RULE);
         let fixture =
             three_servers_with_snapshots("Test (3D): a snapshot is delivered in a later term");
         let _ = deliver_late(&fixture);

@@ -7,7 +7,9 @@
 use std::time::Duration;
 
 use raft::{Role, Status, Term};
-use tester::{Finding, Findings, lab_test, run_time};
+use tester::lab_test;
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
 
 use super::evidence::{ServerEvidence, server_name, took_role_at};
 use super::{commit_up_to_a_snapshot, three_servers_with_snapshots};

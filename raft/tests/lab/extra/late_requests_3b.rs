@@ -46,7 +46,7 @@ fn check_keeps_entry(fixture: &Fixture, follower: usize, index: u64, command: &C
     let bytes = command.encode();
     let was_saved = has_saved(&disk, &bytes);
     if holds_within(secs(1), || was_saved && !has_saved(&disk, &bytes)) {
-        tester::violation!(
+        tester::safety::violation!(
             "S{follower} has acknowledged and applied entry {index}, and has then removed it from \
              its disk: a log loses only entries that conflict with the leader's (AppendEntries, \
              3)\n\

@@ -3,7 +3,10 @@
 //! A scenario returns `None` if it cannot set up its situation, which is not a failure.
 
 use raft::Role;
-use tester::{Finding, Findings, TestOptions, lab_test, run_time, stall_tasks};
+use tester::safety::{Finding, Findings};
+use tester::stalls::stall_tasks;
+use tester::timeline::run_time;
+use tester::{TestOptions, lab_test};
 
 use super::evidence::{ServerEvidence, server_name};
 use super::late_rivals::ask_after_a_refused_snapshot;
@@ -53,7 +56,7 @@ fn change_term_after_snapshot(fixture: &Fixture) -> Option<()> {
 
     for server in [old_leader, new_leader, third_server(old_leader, new_leader)] {
         if !has_snapshot(server) && had_snapshot[server] {
-            tester::violation!(
+            tester::safety::violation!(
                 "S{server} had a snapshot on its disk, and has none after the election of T{}\n\
                  hint: does every `save` pass the current snapshot? `None` deletes it",
                 term.get()

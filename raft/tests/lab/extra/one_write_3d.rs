@@ -18,7 +18,7 @@ use crate::servers::Peers;
 fn a_snapshot_is_saved_in_one_write_3d() {
     // A stalled leader might send its snapshot instead of the entry.
     lab_test!(TestOptions::default().without_pauses(), || {
-        tester::require_simulator("crash a server");
+        tester::verdicts::require_simulator("crash a server");
         let fixture = three_servers_with_snapshots("Test (3D): a crash during a snapshot");
         for nth in 1..=3 {
             crash_during_snapshot(&fixture, nth, SnapshotSource::Service);

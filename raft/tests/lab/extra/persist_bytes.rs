@@ -1,6 +1,7 @@
 //! The check of `Raft::persist_bytes`, which the tests of 3C and 3D share.
 
-use tester::{Finding, Findings, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
 
 use super::BACKGROUND_SAVE;
 use super::evidence::server_name;

@@ -1,6 +1,7 @@
 //! Part 3B: a vote is refused because of the candidate's log, although its term is adopted.
 
-use tester::{Findings, fatal, lab_test};
+use tester::safety::Findings;
+use tester::{fatal, lab_test};
 
 use super::three_servers;
 use crate::harness::{NORMAL_CLOCK, holds_within, secs};

@@ -11,7 +11,9 @@
 
 use std::time::Duration;
 
-use tester::{Finding, Findings, lab_test, run_time};
+use tester::lab_test;
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
 
 use super::evidence::{ServerEvidence, server_name};
 use super::{
@@ -69,7 +71,7 @@ impl Reason {
 #[test]
 fn a_rejected_request_removes_no_committed_entry_3c() {
     lab_test!(|| {
-        tester::require_simulator("change a server's clock");
+        tester::verdicts::require_simulator("change a server's clock");
         let fixture = three_servers("Test (3C): the log after a rejected request");
         restart_once(&fixture);
         for reason in

@@ -3,7 +3,8 @@
 //! Those tests make only one or two attempts, which an unplanned election can spoil. They count
 //! towards every grade, so their runs stay as they are, and the tests here try harder.
 
-use tester::{Finding, Findings, TestOptions, lab_test};
+use tester::safety::{Finding, Findings};
+use tester::{TestOptions, lab_test};
 
 use super::evidence::{ServerEvidence, server_name};
 use super::unopposed_candidates::run_unopposed;

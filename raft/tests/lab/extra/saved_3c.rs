@@ -12,7 +12,8 @@ mod failures;
 use std::time::Duration;
 
 use raft::{Role, Status};
-use tester::{TestOptions, lab_test, run_time};
+use tester::timeline::run_time;
+use tester::{TestOptions, lab_test};
 
 use self::failures::{UnsavedVote, report_lost_term, report_restored_role};
 use super::persist_bytes::check_persist_bytes;

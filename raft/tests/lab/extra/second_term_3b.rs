@@ -6,7 +6,9 @@
 
 use std::time::Duration;
 
-use tester::{Finding, Findings, lab_test, run_time};
+use tester::lab_test;
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
 
 use super::evidence::ServerEvidence;
 use crate::harness::{

@@ -8,7 +8,10 @@ mod failures;
 use std::time::Duration;
 
 use labrpc::LinkFaults;
-use tester::{Findings, TestOptions, lab_test, run_time, stall_tasks};
+use tester::safety::Findings;
+use tester::stalls::stall_tasks;
+use tester::timeline::run_time;
+use tester::{TestOptions, lab_test};
 
 use self::failures::StillCandidate;
 use super::{STALL, commit_up_to_a_snapshot, three_servers_with_snapshots};
@@ -59,7 +62,7 @@ fn a_snapshot_has_the_term_of_its_last_entry_3d() {
         }
         fixture.reconnect(isolated);
         if holds_within(secs(3), || fixture.leads_after(isolated, newest_term)) {
-            tester::violation!(
+            tester::safety::violation!(
                 "S{isolated} was elected without entry {missed}, which is committed, after it \
                  took a snapshot up to {last_index} in T{taken_in} (§5.4.1)\n\
                  hint: if a log ends with its snapshot, does RequestVote carry the term of the \

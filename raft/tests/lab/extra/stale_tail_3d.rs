@@ -121,7 +121,7 @@ fn check_log_is_discarded(
                 the same term (Figure 13, steps 6 and 7)?";
     let had_longer_log = stale.last_index > last_index;
     if !is_elected && had_longer_log && has_saved(&fixture.disk(deposed), &stale.command.encode()) {
-        tester::violation!(
+        tester::safety::violation!(
             "S{deposed} has applied entry {last_index}, still has conflicting entries on its \
              disk, and is not elected within 10 s\n\
              {hint}"
@@ -138,7 +138,7 @@ fn check_log_is_discarded(
     let next_index = fixture.propose(deposed, &random_command())?.index;
     let has_kept_stale_entries = had_longer_log && next_index == stale.last_index + 1;
     if has_kept_stale_entries {
-        tester::violation!(
+        tester::safety::violation!(
             "S{deposed} has applied entry {last_index}, and its next entry gets index \
              {next_index}, as if it had kept its conflicting entries\n\
              {hint}"

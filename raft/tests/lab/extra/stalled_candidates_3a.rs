@@ -19,7 +19,10 @@ use std::time::Duration;
 
 use labrt::sim::{self, Pauses};
 use raft::Role;
-use tester::{Finding, Findings, lab_test, run_time, stall_tasks};
+use tester::lab_test;
+use tester::safety::{Finding, Findings};
+use tester::stalls::stall_tasks;
+use tester::timeline::run_time;
 
 use super::STALL;
 use super::evidence::{ServerEvidence, server_name, took_role_at};
@@ -192,7 +195,7 @@ fn a_candidate_leads_only_the_term_that_it_won_3a() {
             let Some(term) = fixture.led_term(candidate) else { return };
             let [first_voter, second_voter] = voters;
             if fixture.term_of(first_voter) < term && fixture.term_of(second_voter) < term {
-                tester::violation!(
+                tester::safety::violation!(
                     "S{candidate} leads T{term} without the votes of a majority: S{first_voter} \
                      and S{second_voter}, half of the group, have not reached that term (§5.2)\n\
                      hint: is half of the group taken for a majority? Or is the lock released \

@@ -12,7 +12,11 @@
 
 use std::time::Duration;
 
-use tester::{Finding, Findings, TestOptions, lab_test, require_simulator, run_time, stall_tasks};
+use tester::safety::{Finding, Findings};
+use tester::stalls::stall_tasks;
+use tester::timeline::run_time;
+use tester::verdicts::require_simulator;
+use tester::{TestOptions, lab_test};
 
 use super::evidence::{ServerEvidence, server_name};
 use super::{STALL, three_servers};

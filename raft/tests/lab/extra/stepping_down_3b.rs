@@ -6,7 +6,10 @@
 use std::time::Duration;
 
 use labrt::sim::{self, Pauses};
-use tester::{Finding, Findings, lab_test, require_simulator, run_time};
+use tester::lab_test;
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
+use tester::verdicts::require_simulator;
 
 use super::evidence::ServerEvidence;
 use super::{STALL, replace_leader, three_servers};

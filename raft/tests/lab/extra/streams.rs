@@ -12,7 +12,10 @@ use std::time::Duration;
 
 use labrpc::LinkFaults;
 use labrt::sim::{self, Pauses};
-use tester::{Finding, Findings, TestOptions, lab_test, require_simulator, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
+use tester::verdicts::require_simulator;
+use tester::{TestOptions, lab_test};
 
 use super::deadlines::{
     Accepted, DELIVERY_TIME, Leadership, expect_delivery, expect_heartbeat, missed_deadline,

@@ -8,7 +8,8 @@ mod failures;
 use std::time::Duration;
 
 use raft::Role;
-use tester::{lab_test, run_time};
+use tester::lab_test;
+use tester::timeline::run_time;
 
 use self::failures::{IgnoredTerm, NeedlessStepDown};
 use super::{replace_leader, three_servers};

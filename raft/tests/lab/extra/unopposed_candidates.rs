@@ -6,7 +6,9 @@
 //! A scenario returns `None` if it cannot set up its situation, which is not a failure.
 
 use raft::Role;
-use tester::{Finding, Findings, lab_test, run_time};
+use tester::lab_test;
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
 
 use super::evidence::{ServerEvidence, server_name};
 use super::{play_scenario, replace_leader, three_servers};
@@ -60,7 +62,7 @@ fn one_voter_elects_nobody_of_four_3a() {
         let [candidate, voter] = fixture.others(fixture.leader());
         fixture.set_clock_rate(voter, SLOW_CLOCK); // so that it does not vote for itself
         match run_with_one_voter(&fixture, candidate, voter) {
-            Candidacy::Won { term } => tester::violation!(
+            Candidacy::Won { term } => tester::safety::violation!(
                 "S{candidate} leads T{term} without a majority: it can reach only S{voter}, and \
                  the group has four servers\n\
                  hint: is half of the group taken for a majority? Does each election count its \
@@ -82,7 +84,7 @@ fn check_late_votes_elect_nobody(fixture: &Fixture, candidate: usize, voter: usi
     fixture.set_clock_rate(candidate, NORMAL_CLOCK);
 
     if let Some(term) = fixture.led_term(candidate) {
-        tester::violation!(
+        tester::safety::violation!(
             "S{candidate} leads T{term} without a majority: it can reach only S{voter}, whose \
              replies are late, and the group has four servers\n\
              hint: does each election begin a new term (§5.2)?"

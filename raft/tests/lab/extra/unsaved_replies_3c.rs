@@ -11,7 +11,8 @@ mod failures;
 
 use std::time::Duration;
 
-use tester::{TestOptions, lab_test, run_time};
+use tester::timeline::run_time;
+use tester::{TestOptions, lab_test};
 
 use self::failures::{EarlyCommit, EarlyElection};
 use super::{restart_once, three_servers};

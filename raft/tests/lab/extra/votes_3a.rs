@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use labrpc::LinkFaults;
 use raft::Role;
-use tester::{TestOptions, lab_test, run_time};
+use tester::timeline::run_time;
+use tester::{TestOptions, lab_test};
 
 use self::failures::{DoubleVote, report_step_down};
 use super::three_servers;

@@ -213,7 +213,7 @@ impl Fixture {
     pub fn no_agreement(&self, index: u64) {
         let (count, _) = self.peers.committed(index);
         if count > 0 {
-            tester::violation!(
+            tester::safety::violation!(
                 "{count} servers committed index {index}, though the test has let only {} commands \
                  reach a majority",
                 index - 1

@@ -8,7 +8,9 @@
 //! A step returns `None` if the servers take another course than planned.
 
 use labrt::sim::{self, Pauses};
-use tester::{Finding, Findings, ServerName, run_time};
+use tester::ServerName;
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
 
 use super::{ELECTION_TIMEOUT, Fixture, holds_within, ms, secs, slow_link, wait_up_to};
 use crate::causes::has_saved;

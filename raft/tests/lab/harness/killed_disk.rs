@@ -7,7 +7,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use labrt::Persister;
-use tester::{Facts, Findings, ServerName, run_time};
+use tester::safety::Findings;
+use tester::timeline::run_time;
+use tester::{Facts, ServerName};
 
 use super::{Fixture, ms};
 

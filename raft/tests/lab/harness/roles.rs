@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft::{Role, Status};
-use tester::{Findings, run_time};
+use tester::safety::Findings;
+use tester::timeline::run_time;
 
 use super::{Fixture, ms};
 
@@ -24,7 +25,7 @@ impl Fixture {
             for server in (0..self.n).filter(|&server| self.is_connected(server)) {
                 let Some(term) = self.led_term(server) else { continue };
                 if let Some(other) = leader_by_term.insert(term, server) {
-                    tester::violation!("term {term} has two leaders: {other} and {server}");
+                    tester::safety::violation!("term {term} has two leaders: {other} and {server}");
                 }
             }
             if let Some((_, leader)) = leader_by_term.pop_last() {

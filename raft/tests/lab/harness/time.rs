@@ -24,7 +24,7 @@ pub const fn heartbeats(count: u64) -> Duration {
 /// and so ends within three quarters of the time limit.
 pub fn has_time_for_a_round() -> bool {
     const LATEST_START: Duration = secs(75);
-    !labrt::is_simulated() || tester::run_time() < LATEST_START
+    !labrt::is_simulated() || tester::timeline::run_time() < LATEST_START
 }
 
 /// Checks `condition` after each `interval`, until the intervals add up to `timeout`. Returns

@@ -47,7 +47,7 @@ fn check_group_waits_for(fixture: &Fixture, leader: usize, index: u64, command: 
     fixture.commit_on_all();
     fixture.wait_until_applied(index, 3);
     if fixture.applied_command(index) != Some(command) {
-        tester::violation!("another command has replaced the committed entry {index}");
+        tester::safety::violation!("another command has replaced the committed entry {index}");
     }
     fixture.finish();
 }
@@ -211,7 +211,7 @@ fn expose_to_deposed_leader(fixture: &Fixture, restarts: usize) -> Option<()> {
     let raft = fixture.raft(deposed);
     let read = raft.call(|raft| raft.read_index(ms(700)));
     if read.is_ok() {
-        tester::violation!(
+        tester::safety::violation!(
             "S{deposed} was deposed and answers a read, confirmed by S{emptied}, which has lost \
              its disk and with it the new term"
         );

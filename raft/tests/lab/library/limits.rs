@@ -319,7 +319,7 @@ fn a_confirmation_under_way_confirms_no_later_read() {
         fixture.partition(&[&[leader]]);
         let read = raft.call(|raft| raft.read_index(ms(200)));
         if read.is_ok() {
-            tester::violation!(
+            tester::safety::violation!(
                 "S{leader} is cut off, but confirms a read that began afterwards: {read:?}\n\
                  hint: do answers to requests that were sent before the read count for it (§8)?"
             );

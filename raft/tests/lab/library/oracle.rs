@@ -7,7 +7,8 @@ use std::time::Duration;
 use raft::Tuning;
 use tester::nemesis::{Fault, FaultKind, Lasting, Schedule, Target};
 use tester::oracle::Budgets;
-use tester::{Backend, TestOptions, lab_test};
+use tester::verdicts::Backend;
+use tester::{TestOptions, lab_test};
 
 use crate::nemesis::{self, RunOptions, run_schedule};
 
@@ -16,7 +17,7 @@ use crate::nemesis::{self, RunOptions, run_schedule};
 fn failure_with_paper_rules(kind: Lasting) -> String {
     let seed = 1;
     let schedule = kind.schedule(seed, &[3]);
-    let run = tester::run(Backend::Sim, seed, &TestOptions::default(), move || {
+    let run = tester::verdicts::run(Backend::Sim, seed, &TestOptions::default(), move || {
         let options = RunOptions { budgets: Some(Budgets::of(&schedule)), ..RunOptions::default() };
         nemesis::run(&schedule, Tuning::paper(), options);
     });

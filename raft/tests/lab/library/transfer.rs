@@ -12,7 +12,8 @@ use std::time::Duration;
 use labrpc::LinkFaults;
 use labrt::Mutex;
 use raft::{ProposeError, Raft, ServerId, TransferError};
-use tester::{OnNode, assert_eq, lab_test};
+use tester::parts::OnNode;
+use tester::{assert_eq, lab_test};
 
 use super::start_with_pre_vote;
 use crate::harness::{Fixture, heartbeats, ms, random_command, slow_link};
@@ -186,7 +187,9 @@ fn a_target_that_learns_of_it_late_does_not_win() {
             fixture.commit_on_all();
             fixture.wait_until_applied(index, 3);
             if fixture.applied_command(index) != Some(command) {
-                tester::violation!("another command has replaced the committed entry {index}");
+                tester::safety::violation!(
+                    "another command has replaced the committed entry {index}"
+                );
             }
         }
         fixture.finish();
@@ -295,7 +298,9 @@ impl LeaderWatch {
             if let Some((term, true)) = peers.state(server) {
                 let leader = *self.leader_by_term.lock().entry(term).or_insert(server);
                 if leader != server {
-                    tester::violation!("term {term} has two leaders: {leader} and {server}");
+                    tester::safety::violation!(
+                        "term {term} has two leaders: {leader} and {server}"
+                    );
                 }
             }
             labrt::sleep(ms(1));

@@ -21,7 +21,7 @@ const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 fn elections_go_on_after_ten_years() {
     let options = TestOptions::default().time_limit(11 * YEAR);
     lab_test!(options, || {
-        tester::require_simulator("let years pass");
+        tester::verdicts::require_simulator("let years pass");
 
         // The fixture's constructors would also make lost calls slow, so it is built by hand.
         let peers = Peers::new(3, Snapshots::Off);

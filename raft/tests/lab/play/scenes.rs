@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use labrt::events::raft::{Role, State, What};
 use labrt::events::{self, Event, Record, Sink};
-use tester::Backend;
 use tester::nemesis::{self, Limits};
+use tester::verdicts::Backend;
 
 use super::play_schedule;
 
@@ -39,7 +39,7 @@ fn run_scene(scene: &str) -> Vec<StateChange> {
     let options = nemesis::replay(scene);
     let recorder = Arc::new(Recorder::default());
     let sink = Arc::clone(&recorder);
-    let run = tester::run(Backend::Sim, options.seed, &options, move || {
+    let run = tester::verdicts::run(Backend::Sim, options.seed, &options, move || {
         let _listening = events::listen(Arc::clone(&sink) as _);
         play_schedule(&nemesis::schedule(&Limits::default()));
     });

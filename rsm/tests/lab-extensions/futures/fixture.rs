@@ -47,7 +47,7 @@ impl Queries for Journal {
 /// A typed request, whose reply is whether it is the first one in the journal.
 pub struct Record(pub usize);
 
-impl rsm::Request<Journal> for Record {
+impl rsm::typed::Request<Journal> for Record {
     type Reply = bool;
 
     fn execute(self, journal: &mut Journal) -> bool {
@@ -55,7 +55,7 @@ impl rsm::Request<Journal> for Record {
     }
 }
 
-impl rsm::Accepts<Record> for Journal {
+impl rsm::typed::Accepts<Record> for Journal {
     fn request(Record(number): Record) -> usize {
         number
     }
@@ -110,11 +110,11 @@ pub fn clerk_with_hanging_server(cluster: &Cluster) -> Clerk<Journal> {
 /// A network that keeps all calls, and answers none.
 #[derive(Default)]
 pub struct SilentNetwork {
-    pub unanswered: labrt::Mutex<Vec<labrpc::Answer>>,
+    pub unanswered: labrt::Mutex<Vec<labrpc::transport::Answer>>,
 }
 
-impl labrpc::Transport for SilentNetwork {
-    fn send(&self, _: labrpc::Request, answer: labrpc::Answer) {
+impl labrpc::transport::Transport for SilentNetwork {
+    fn send(&self, _: labrpc::transport::Request, answer: labrpc::transport::Answer) {
         self.unanswered.lock().push(answer);
     }
 }

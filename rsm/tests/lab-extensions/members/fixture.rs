@@ -6,10 +6,13 @@
 use std::time::Duration;
 
 use labrpc::ClientEnd;
+use raft::ServerId;
 use raft::consensus::ChangeRejected;
-use raft::{Change, ChangeError, ChangeMembers, ServerId};
+use raft::membership::{Change, ChangeError};
+use raft::rpc::ChangeMembers;
 use rsm::{Options, Rsm, SubmitError};
-use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, hosted};
+use tester::parts::Hosted;
+use tester::{Cluster, ClusterOptions, ServerSetup, hosted};
 
 use crate::counter::{Counter, Reply, Request};
 use crate::support::{

@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use raft::consensus::{ChangeRejected, Member, MemberKind};
-use raft::{Change, ChangeError, ListMembers};
+use raft::membership::{Change, ChangeError};
+use raft::rpc::ListMembers;
 use tester::{assert_eq, hosted, lab_test};
 
 use crate::support::{GROUP_SIZE, add_learner, server_id};

@@ -7,11 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use labrt::{Mutex, sleep};
-use raft::{Directory, Raft};
+use raft::Raft;
+use raft::membership::Directory;
 use rsm::exactly_once::Clerk;
 use rsm::timed::{Server, Timed};
 use rsm::{Options, Rsm, StateMachine};
-use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, fatal, hosted};
+use tester::parts::Hosted;
+use tester::{Cluster, ClusterOptions, ServerSetup, fatal, hosted};
 
 use super::builds::{new, old};
 use crate::support::{GROUP_SIZE, empty_service, member_directory};

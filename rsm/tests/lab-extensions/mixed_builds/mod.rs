@@ -14,7 +14,7 @@ mod group;
 use std::time::Duration;
 
 use labrt::sleep;
-use raft::Change;
+use raft::membership::Change;
 use rsm::exactly_once::{CallError, Clerk};
 use tester::{TestOptions, assert_eq, lab_test};
 

@@ -27,7 +27,7 @@ pub struct Work {
     pub millis: u64,
 }
 
-impl rsm::Request<Slow> for Work {
+impl rsm::typed::Request<Slow> for Work {
     type Reply = u64;
 
     fn execute(self, machine: &mut Slow) -> u64 {

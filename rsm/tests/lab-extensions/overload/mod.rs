@@ -62,7 +62,7 @@ fn a_window_that_is_not_used_closes() {
     const WARM_UP: usize = 500;
 
     lab_test!(load::options(), || {
-        if !tester::simulator_can("admit a burst in no time") {
+        if !tester::verdicts::simulator_can("admit a burst in no time") {
             return;
         }
         let fixture = Fixture::new(raft::Tuning::default());
@@ -112,7 +112,7 @@ fn reads_are_skipped_under_overload_and_when_their_caller_has_gone() {
     const BURST: u32 = 50;
 
     lab_test!(load::options(), || {
-        if !tester::simulator_can("time reads exactly") {
+        if !tester::verdicts::simulator_can("time reads exactly") {
             return;
         }
         let fixture = Fixture::new(raft::Tuning::default());
@@ -182,7 +182,7 @@ fn queued_requests_keep_their_order_and_the_rest_is_refused() {
 #[test]
 fn the_queue_gives_way_to_a_slow_log() {
     lab_test!(load::options(), || {
-        if !tester::simulator_can("time a refusal exactly") {
+        if !tester::verdicts::simulator_can("time a refusal exactly") {
             return;
         }
         let fixture = Fixture::new(raft::Tuning::default());

@@ -122,11 +122,12 @@ fn servers_without_queries_reject_them_unless_one_has_been_upgraded() {
 /// running, which the tests of the daemon crate check.
 #[test]
 fn a_query_that_panics_fails_a_simulation() {
-    let outcome = tester::run(tester::Backend::Sim, 1, &Default::default(), || {
-        let fixture = Fixture::new();
-        let _ = fixture.clerk.query(PANICKING_QUERY.to_owned());
-        fixture.cluster.end();
-    });
+    let outcome =
+        tester::verdicts::run(tester::verdicts::Backend::Sim, 1, &Default::default(), || {
+            let fixture = Fixture::new();
+            let _ = fixture.clerk.query(PANICKING_QUERY.to_owned());
+            fixture.cluster.end();
+        });
     let report = outcome.verdict.report();
     assert!(report.contains("a bug in a query"), "{report}");
 }

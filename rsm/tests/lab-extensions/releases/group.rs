@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use labrt::{Mutex, random_range};
 use rsm::exactly_once::{CallError, Clerk, Server, Service};
-use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, hosted};
+use tester::parts::Hosted;
+use tester::{Cluster, ClusterOptions, ServerSetup, hosted};
 
 use super::builds::build_3::{self, Request};
 use super::builds::{State, build_0, build_1, build_2};

@@ -126,8 +126,8 @@ struct RecordingTransport {
     calls: Arc<Mutex<Vec<Numbered<char>>>>,
 }
 
-impl labrpc::Transport for RecordingTransport {
-    fn send(&self, request: labrpc::Request, answer: labrpc::Answer) {
+impl labrpc::transport::Transport for RecordingTransport {
+    fn send(&self, request: labrpc::transport::Request, answer: labrpc::transport::Answer) {
         if let Ok(call) = labgob::decode(&request.args) {
             self.calls.lock().push(call);
         }

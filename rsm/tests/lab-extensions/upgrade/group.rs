@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use labrt::Mutex;
 use rsm::{Options, Rsm, StateMachine, SubmitError};
-use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, hosted};
+use tester::parts::Hosted;
+use tester::{Cluster, ClusterOptions, ServerSetup, hosted};
 
 use super::builds::{
     Build, announcing, first, second, with_lower_version, with_other_field, without_field,

@@ -12,7 +12,9 @@ use std::time::Duration;
 
 use labrt::JoinHandle;
 use rsm::{Rsm, SubmitError};
-use tester::{Finding, Findings, TestOptions, fatal, lab_test, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
+use tester::{TestOptions, fatal, lab_test};
 
 use super::{
     PROGRESS_TIME, catch_up, drop_requests_from, heal_links_from, strict, wait_for_callers,

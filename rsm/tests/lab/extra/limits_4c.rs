@@ -3,7 +3,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use tester::{Finding, Findings, TestOptions, fatal, lab_test, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
+use tester::{TestOptions, fatal, lab_test};
 
 use super::{PROGRESS_TIME, catch_up, strict, wait_for_callers};
 use crate::harness::{ALL_SERVERS, Fixture, SERVERS, SNAPSHOT_TIME};

@@ -11,7 +11,9 @@ use std::time::Duration;
 use labrt::JoinHandle;
 use raft::{Role, Term};
 use rsm::SubmitError;
-use tester::{Finding, Findings, Group, TestOptions, fatal, lab_test, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
+use tester::{Group, TestOptions, fatal, lab_test};
 
 use super::{
     Load, PROGRESS_TIME, catch_up, drop_replies_to, drop_requests_from, heal_links_from, strict,

@@ -16,7 +16,8 @@ use std::time::Duration;
 
 use labrpc::LinkFaults;
 use labrt::JoinHandle;
-use tester::{TestOptions, fatal, lab_test, run_time};
+use tester::timeline::run_time;
+use tester::{TestOptions, fatal, lab_test};
 
 use super::stalled_callers::StalledCallers;
 use super::{PROGRESS_TIME, catch_up, heal_links_from, strict, wait_for_callers, wait_until};
@@ -74,7 +75,7 @@ fn the_entry_of_a_stalled_caller_answers_no_other_4a() {
 }
 
 fn let_entries_return(title: &str, old_callers: OldCallers) {
-    tester::require_simulator("change a server's clock");
+    tester::verdicts::require_simulator("change a server's clock");
     let conditions = Conditions { is_plain_raft: true, ..strict(None) };
     let fixture = Fixture::with_servers(title, conditions, ALL.len());
 

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use labrt::JoinHandle;
-use tester::{Finding, Findings};
+use tester::safety::{Finding, Findings};
 
 use super::{catch_up, drop_requests_from, heal_links_from, rig_election_for, wait_until};
 use crate::harness::Fixture;

@@ -87,7 +87,7 @@ fn a_leader_is_re_elected_while_its_tasks_stall_4a() {
     const POLL_TIME: Duration = Duration::from_millis(500);
 
     lab_test!(|| {
-        tester::require_simulator("stall a task");
+        tester::verdicts::require_simulator("stall a task");
         let conditions = Conditions { is_plain_raft: true, has_long_stalls: true, ..strict(None) };
         let fixture = Fixture::with("Test stalled tasks of a re-elected leader", conditions);
         for is_busy in [false, true] {
@@ -95,7 +95,7 @@ fn a_leader_is_re_elected_while_its_tasks_stall_4a() {
             let callers = StalledCallers::start(&fixture, leader, Duration::ZERO);
             labrt::sleep(Duration::from_millis(100)); // lets them propose their requests
 
-            let stalling = tester::stall_tasks("rsm/src", 1, STALL);
+            let stalling = tester::stalls::stall_tasks("rsm/src", 1, STALL);
             labrt::sleep(POLL_TIME);
             drop(stalling);
 
@@ -182,7 +182,7 @@ pub fn stall_all_tasks(title: &str, max_raft_state: Option<usize>) {
     let fixture =
         Fixture::with(title, Conditions { has_long_stalls: true, ..strict(max_raft_state) });
     let load = Load::start(&fixture, CALLERS, REQUEST_PAUSE);
-    let stalling = tester::stall_tasks("rsm/src", STALL_ONE_IN, Duration::from_secs(1));
+    let stalling = tester::stalls::stall_tasks("rsm/src", STALL_ONE_IN, Duration::from_secs(1));
 
     // Each server is cut off twice, for longer than an election takes.
     for away in (0..SERVERS).cycle().take(2 * SERVERS) {

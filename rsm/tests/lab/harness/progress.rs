@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use tester::{Finding, Findings};
+use tester::safety::{Finding, Findings};
 
 use super::{COUNTER_RULE, EXECUTION_RULE, Fixture, SERVERS};
 use crate::counter::Counter;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use labrt::Node;
-use tester::run_time;
+use tester::timeline::run_time;
 
 /// The state machine of one server, from a start of the server to its next shutdown.
 #[derive(Clone)]

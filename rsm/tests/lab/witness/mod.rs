@@ -26,7 +26,8 @@ use std::time::Duration;
 
 use labrt::Mutex;
 use labrt::events::{self, Cluster, Member, Operation};
-use tester::{Finding, Findings, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
 
 pub use machine::{Machine, MachineEvent};
 use out_of_order::OutOfOrder;

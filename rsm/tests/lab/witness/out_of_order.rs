@@ -11,7 +11,8 @@
 
 use std::time::Duration;
 
-use tester::{Finding, run_time};
+use tester::safety::Finding;
+use tester::timeline::run_time;
 
 use super::{Execution, Machine, MachineEvent, ORDER_RULE, SNAPSHOT_RULE, Table, node_of_server};
 

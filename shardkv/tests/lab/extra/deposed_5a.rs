@@ -7,7 +7,8 @@
 //! certain index, the *stop*, and then redirects it. The fixture checks all answers of clerks.
 
 use tester::kv::{Absence, DeposedLeader};
-use tester::{ServerName, lab_test, run_time};
+use tester::timeline::run_time;
+use tester::{ServerName, lab_test};
 
 use super::marker::{InjectedFault, Markers};
 use super::move_fixture::{
@@ -49,7 +50,7 @@ fn a_leader_is_deposed_at_each_step_5a() {
     const REQUESTS_PER_WRITE: usize = 2;
 
     lab_test!(long_test(), || {
-        tester::require_simulator("pause a server");
+        tester::verdicts::require_simulator("pause a server");
         let fixture = MoveFixture::new("Test (5A): a leader is deposed at each step ...");
 
         let requests_per_move = fixture.find_stops_at_groups().len();

@@ -6,7 +6,9 @@
 use std::time::Duration;
 
 use shardkv::{ConfigNum, Gid, ShardId};
-use tester::{Finding, Findings, ServerName, lab_test, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
+use tester::{ServerName, lab_test};
 
 use super::losses::lose_each_call;
 use super::marker::{DELETION_RULE, MARKER_BYTES, all_contain};

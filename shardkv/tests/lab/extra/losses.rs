@@ -8,7 +8,8 @@
 use std::time::Duration;
 
 use shardkv::{Change, ShardConfig};
-use tester::{lab_test, run_time};
+use tester::lab_test;
+use tester::timeline::run_time;
 
 use super::marker::{InjectedFault, Markers};
 use super::move_fixture::{

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use shardkv::{ShardConfig, ShardId};
 use tester::kv::{TestClerk, rand_value};
-use tester::{Finding, Findings, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
 
 use super::move_fixture::MoveFixture;
 use crate::dataset::keys_in_shard;

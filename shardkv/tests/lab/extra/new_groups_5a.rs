@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Version};
 use shardkv::ShardClerk;
-use tester::{Finding, Findings, ServerName, lab_test, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
+use tester::{ServerName, lab_test};
 
 use super::move_fixture::{MOVING_SHARD, Method, MoveFixture, REQUEST_TIME, long_test, main_key};
 use crate::proxy::{Proxy, STORE_SERVER};
@@ -42,7 +44,7 @@ fn a_new_group_serves_no_other_shards_5a() {
                 }
                 // A correct group replies `WrongGroup` until the clerk's deadline has passed.
                 Some(_) => {}
-                None => tester::skip_check(&format!(
+                None => tester::verdicts::skip_check(&format!(
                     "the clerk gets no reply from G{OTHER_GID} to a {method} for a shard that \
                      G{OTHER_GID} never owned"
                 )),

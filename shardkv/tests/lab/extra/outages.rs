@@ -13,7 +13,9 @@ use labrt::Instant;
 use labrt::channel::{self, Sender};
 use shardkv::Change;
 use tester::kv::TestClerk;
-use tester::{Finding, Findings, ServerName, lab_test, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
+use tester::{ServerName, lab_test};
 
 use super::move_fixture::Method;
 use crate::dataset::Dataset;

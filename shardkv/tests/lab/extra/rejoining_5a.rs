@@ -4,7 +4,8 @@
 //! successors. A clerk with a stale configuration finds it there, so only a new clerk notices.
 
 use shardkv::{Gid, ShardConfig};
-use tester::{Findings, lab_test};
+use tester::lab_test;
+use tester::safety::Findings;
 
 use super::move_fixture::{Edit, MOVING_SHARD, MoveFixture, long_test};
 use crate::harness::{FIRST_GID, group_entry_as};

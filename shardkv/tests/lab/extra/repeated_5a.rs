@@ -107,7 +107,7 @@ fn a_put_outlives_its_leader_5a() {
 #[test]
 fn a_put_outlives_an_election_5a() {
     lab_test!(long_test(), || {
-        tester::require_simulator("change a server's clock");
+        tester::verdicts::require_simulator("change a server's clock");
         let fixture = MoveFixture::new("Test (5A): a Put outlives an election ...");
         let gid = fixture.owner_of(MOVING_SHARD);
         let group = fixture.group(gid);

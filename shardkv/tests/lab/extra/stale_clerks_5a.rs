@@ -5,7 +5,9 @@
 
 use kvapi::{Error, Version};
 use shardkv::Change;
-use tester::{Finding, Findings, lab_test, run_time};
+use tester::lab_test;
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
 
 use super::move_fixture::{
     MOVING_SHARD, MoveFixture, Outage, REQUEST_TIME, Running, Stragglers, connect_only_to,

@@ -16,7 +16,8 @@ use shardkv::group::{GroupClerk, Machine};
 use shardkv::messages::{Chunk, CopyArgs, InstallArgs};
 use shardkv::{Change, ConfigNum, Gid, ShardConfig, ShardId};
 use tester::kv::TestClerk;
-use tester::{ServerName, assert_eq, check_snapshots, lab_test};
+use tester::safety::check_snapshots;
+use tester::{ServerName, assert_eq, lab_test};
 
 use super::internals::{ACCEPTED, REFUSED, first_shard_of};
 use crate::dataset::Dataset;

@@ -148,7 +148,7 @@ fn start_blocked_get(
     let reader = fixture.make_clerk();
     let get = in_background(move || reader.get(&key));
     if get.recv_timeout(CALL_LIMIT).is_ok() {
-        tester::violation!("not linearizable: a frozen shard is served");
+        tester::safety::violation!("not linearizable: a frozen shard is served");
     }
     get
 }
@@ -373,7 +373,7 @@ fn a_large_shard_moves_once_5b() {
         // `assert_eq!` would print megabytes.
         for key in &keys {
             if clerk.get(key) != Ok((value.clone(), Version::new(1))) {
-                tester::violation!(
+                tester::safety::violation!(
                     "after its shard has moved, Get({key}) does not return what was put"
                 );
             }

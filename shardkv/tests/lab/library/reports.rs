@@ -15,7 +15,9 @@ use std::time::Duration;
 
 use kvapi::{Clerk as _, Get, GetArgs, Version};
 use shardkv::{Change, Gid, ShardClerk, ShardId};
-use tester::{Findings, fatal, run_time};
+use tester::fatal;
+use tester::safety::Findings;
+use tester::timeline::run_time;
 
 use crate::harness::{FIRST_GID, Fixture, Network, Setup, group_entry_as};
 use crate::proxy::{Proxy, STORE_SERVER};

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use kvapi::{Error, Get, GetReply, Put, PutReply};
 use labrpc::Method;
-use tester::{ServerName, run_time};
+use tester::ServerName;
+use tester::timeline::run_time;
 
 use super::STORE_SERVER;
 

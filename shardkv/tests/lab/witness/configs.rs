@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use shardkv::{ConfigNum, Gid, ShardConfig, ShardController};
-use tester::run_time;
+use tester::timeline::run_time;
 
 use super::facts::Publication;
 use super::wrong_configs::{find_fallen_number, find_false_done, find_reused_number};

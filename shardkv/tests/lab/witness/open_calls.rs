@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tester::run_time;
+use tester::timeline::run_time;
 
 use super::Witness;
 use super::facts::{ControllerCall, FinishedCall, Function};

@@ -14,7 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvapi::{Error, Get, Put};
-use labrpc::{Answer, CallError, Caller, ClientEnd, Request, Server, Service, Transport};
+use labrpc::transport::{Answer, Caller, Request, Transport};
+use labrpc::{CallError, ClientEnd, Server, Service};
 use shardkv::Connect;
 
 use crate::proxy::STORE_SERVER;

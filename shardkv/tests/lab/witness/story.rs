@@ -20,7 +20,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use tester::{Finding, run_time};
+use tester::safety::Finding;
+use tester::timeline::run_time;
 
 use super::facts::{Facts, FinishedCall, Function, Move, Restart};
 use super::keys::Observation;

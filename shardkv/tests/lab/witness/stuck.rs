@@ -13,7 +13,8 @@ mod clerk;
 use std::time::Duration;
 
 use shardkv::ShardId;
-use tester::{Finding, run_time};
+use tester::safety::Finding;
+use tester::timeline::run_time;
 
 use super::facts::{Facts, Function};
 use super::story::describe_time;

@@ -18,7 +18,7 @@
 mod rejected_put;
 
 use shardkv::ShardId;
-use tester::Finding;
+use tester::safety::Finding;
 
 use super::facts::{Facts, Move, Restart};
 use super::keys::{Observation, Violation};

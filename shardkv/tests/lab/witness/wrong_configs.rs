@@ -8,7 +8,8 @@
 use std::time::Duration;
 
 use shardkv::{ConfigNum, ShardConfig};
-use tester::{Finding, run_time};
+use tester::safety::Finding;
+use tester::timeline::run_time;
 
 use super::facts::{Facts, FinishedCall, Function};
 use crate::proxy::{STORE_SERVER, client_node};

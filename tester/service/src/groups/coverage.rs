@@ -15,7 +15,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tester::skip_check;
+use tester::verdicts::skip_check;
 
 use super::REMEDY;
 

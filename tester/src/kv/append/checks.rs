@@ -3,7 +3,7 @@
 //! Each client numbers its [elements](element) from 0, so the final value shows whether an Append
 //! was lost, executed twice, or executed out of order.
 
-use crate::violation;
+use crate::safety::violation;
 
 /// The text that client `client` appends as element `number`: `x 3 17 y`.
 pub fn element(client: usize, number: usize) -> String {

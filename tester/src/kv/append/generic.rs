@@ -200,7 +200,7 @@ fn run_on_shared_keys(
 
 #[track_caller]
 fn fail_for_wrong_value(key: &str, value: &str, expected: &str) -> ! {
-    crate::violation!(
+    crate::safety::violation!(
         "Get({key}) gave a wrong value: it has {} bytes, but the client's writes should have left \
          {}\nwanted: {expected}\ngot: {value}",
         value.len(),

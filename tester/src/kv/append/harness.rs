@@ -112,7 +112,7 @@ impl Harness<Unversioned> {
     pub fn check(&self, clerk: &TestClerk, key: &str, value: &str) {
         let got = self.get(clerk, key);
         if got != value {
-            crate::violation!("Get({key}) gave {got:?}, expected {value:?}");
+            crate::safety::violation!("Get({key}) gave {got:?}, expected {value:?}");
         }
     }
 }

@@ -48,7 +48,12 @@ fn a_replay_writes_everything_of_a_passing_run() {
 
 #[test]
 fn a_replay_that_is_given_a_hash_accepts_only_that_hash() {
-    let earlier = tester::run(tester::Backend::Sim, SEED, &TestOptions::default(), passing_test);
+    let earlier = tester::verdicts::run(
+        tester::verdicts::Backend::Sim,
+        SEED,
+        &TestOptions::default(),
+        passing_test,
+    );
     let judgement = replay("replayed_with_hash", earlier.trace_hash, passing_test);
     assert!(judgement.passed, "{}", judgement.text);
 

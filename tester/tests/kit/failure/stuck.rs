@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use labrt::events::{self, Fault};
-use tester::{Finding, Findings};
+use tester::safety::{Finding, Findings};
 
 use super::{listed_file, read};
 use crate::service::{Delivery, Flaw, kv_cluster, kv_harness};

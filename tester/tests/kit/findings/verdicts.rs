@@ -11,8 +11,9 @@
 use std::time::Duration;
 
 use labrt::sim::FailureKind;
-use tester::verdicts::Outcome;
-use tester::{Backend, Cluster, ClusterOptions, Finding, Findings, TestOptions, fatal};
+use tester::safety::{Finding, Findings};
+use tester::verdicts::{Backend, Outcome};
+use tester::{Cluster, ClusterOptions, TestOptions, fatal};
 
 use crate::support::{idle_cluster, simulate_without_pauses};
 
@@ -89,7 +90,7 @@ fn a_violation_of_safety_leads_an_earlier_finding_about_progress() {
 }
 
 fn run_as_provided_test(body: fn()) -> Outcome {
-    tester::run(Backend::Sim, 1, &TestOptions::default().lenient(), body)
+    tester::verdicts::run(Backend::Sim, 1, &TestOptions::default().lenient(), body)
 }
 
 #[test]
@@ -145,7 +146,7 @@ fn a_provided_test_waits_for_a_leak_once_and_fails_only_if_it_forbids_leaks() {
 #[test]
 fn a_run_that_has_broken_a_safety_rule_goes_on_but_does_not_pass() {
     for backend in [Backend::Sim, Backend::Threads] {
-        let outcome = tester::run(backend, 1, &TestOptions::default(), || {
+        let outcome = tester::verdicts::run(backend, 1, &TestOptions::default(), || {
             Findings::of_run().record_violation(Finding::new("order", "S1 skips 4"));
             runner::current().line("all checks pass");
             idle_cluster(1).end(); // prints no "Passed"
@@ -159,7 +160,7 @@ fn a_run_that_has_broken_a_safety_rule_goes_on_but_does_not_pass() {
 #[test]
 fn a_finding_that_ends_the_run_is_reported_once() {
     for backend in [Backend::Sim, Backend::Threads] {
-        let outcome = tester::run(backend, 1, &TestOptions::default(), || {
+        let outcome = tester::verdicts::run(backend, 1, &TestOptions::default(), || {
             Findings::of_run().fail(Finding::new("order", "S1 skips 4"));
         });
         let report = outcome.verdict.report();
@@ -179,7 +180,7 @@ fn a_failure_says_whether_it_concerns_safety() {
     // What counts is how the test fails, and not the words of its message.
     assert!(broke_safety(|| Findings::of_run().fail(finding())));
     assert!(broke_safety(|| labrt::sim::broken("election safety", "T3 has a second leader")));
-    assert!(broke_safety(|| tester::violation!("any words")));
+    assert!(broke_safety(|| tester::safety::violation!("any words")));
     assert!(broke_safety(|| tester::kv::append::check_appends(0, "x 0 1 y", 2)));
 
     assert!(!broke_safety(|| ()));

@@ -15,7 +15,8 @@ use rsm::timed::{LogTime, Timed};
 use serde::{Deserialize, Serialize};
 use service_tester::{Harness, Setup};
 use tester::nemesis::{Fault, FaultKind, Schedule, Target};
-use tester::{Backend, Outcome, ServerSetup, TestOptions, hosted};
+use tester::verdicts::{Backend, Outcome};
+use tester::{ServerSetup, TestOptions, hosted};
 
 use super::{
     Counts, Diverge, Increment, faultless_schedule, schedule_with, small_limits, start_groups,
@@ -281,7 +282,7 @@ fn run_two_schedules(seed: u64) {
 fn two_harnesses_pass_under_different_schedules() {
     for seed in 1..=60 {
         let body = move || run_two_schedules(seed);
-        let run = tester::run(Backend::Sim, seed, &TestOptions::default(), body);
+        let run = tester::verdicts::run(Backend::Sim, seed, &TestOptions::default(), body);
         assert_eq!(run.verdict.report(), "", "seed {seed}");
     }
 }

@@ -9,8 +9,9 @@ use rsm::exactly_once::{Clerk, Server, Service};
 use rsm::queries::Queries;
 use serde::{Deserialize, Serialize};
 use service_tester::{Harness, Setup};
+use tester::TestOptions;
 use tester::nemesis::{self, Schedule};
-use tester::{Backend, TestOptions};
+use tester::verdicts::Backend;
 
 use super::{faultless_schedule, small_limits};
 use crate::support::assert_fails;
@@ -92,7 +93,7 @@ fn pull_under_random_faults(bytes: usize) {
 fn a_pulled_shard_counts_as_load() {
     for seed in [2, 33] {
         let body = || pull_under_random_faults(100_000);
-        let run = tester::run(Backend::Sim, seed, &TestOptions::default(), body);
+        let run = tester::verdicts::run(Backend::Sim, seed, &TestOptions::default(), body);
         assert_eq!(run.verdict.report(), "", "seed {seed}");
     }
 }

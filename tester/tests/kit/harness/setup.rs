@@ -44,7 +44,7 @@ fn a_plain_rsm_with_other_replies_is_tested_too() {
     #[derive(Clone, PartialEq, Debug)]
     struct NotSerde(u64);
 
-    impl rsm::Request<Sum> for Increment {
+    impl rsm::typed::Request<Sum> for Increment {
         type Reply = NotSerde;
 
         fn execute(self, sum: &mut Sum) -> NotSerde {

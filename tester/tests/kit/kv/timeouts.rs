@@ -9,7 +9,8 @@ use std::time::Duration;
 use kvapi::{Clerk, Error, Version};
 use labrt::Instant;
 use tester::kv::{KvHarness, early_timeout};
-use tester::{Findings, run_time};
+use tester::safety::Findings;
+use tester::timeline::run_time;
 
 use crate::service::{Delivery, Flaw, kv_cluster};
 use crate::support::{assert_contains, simulate_without_pauses};

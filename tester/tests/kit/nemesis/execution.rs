@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use kvapi::GetArgs;
 use tester::nemesis::{self, Fault, FaultKind, Limits, Nemesis, Schedule, Target};
-use tester::{Backend, Cluster, ClusterOptions, ServerName, hosted};
+use tester::verdicts::Backend;
+use tester::{Cluster, ClusterOptions, ServerName, hosted};
 
 use super::schedule_json;
 use crate::service::{Flaw, Get, call_counter, counter_cluster, kv_service};
@@ -26,7 +27,7 @@ const THREE_FAULTS: &str = r#"{
 
 #[test]
 fn faults_begin_and_end_as_written() {
-    let run = tester::run(Backend::Sim, 5, &nemesis::replay(THREE_FAULTS), || {
+    let run = tester::verdicts::run(Backend::Sim, 5, &nemesis::replay(THREE_FAULTS), || {
         let schedule = nemesis::schedule(&Limits::default());
         let cluster = counter_cluster(schedule.servers);
         let group = cluster.group(0);
@@ -68,7 +69,7 @@ fn a_leader_with_a_slow_disk_does_not_hold_up_the_nemesis() {
         ]
     }"#;
 
-    let run = tester::run(Backend::Sim, 1, &nemesis::replay(FAULTS), || {
+    let run = tester::verdicts::run(Backend::Sim, 1, &nemesis::replay(FAULTS), || {
         let schedule = nemesis::schedule(&Limits::default());
         let cluster = counter_cluster(schedule.servers);
         let leader = || {
@@ -86,13 +87,13 @@ fn a_leader_with_a_slow_disk_does_not_hold_up_the_nemesis() {
 #[track_caller]
 fn assert_ends_on_time(faults: &str, leader: fn() -> Option<usize>) {
     let options = nemesis::replay(&schedule_json(3, faults));
-    let run = tester::run(Backend::Sim, 1, &options, move || {
+    let run = tester::verdicts::run(Backend::Sim, 1, &options, move || {
         let schedule = nemesis::schedule(&Limits::default());
         let cluster = counter_cluster(schedule.servers);
         Nemesis::start(&cluster, &schedule, leader).finish();
 
         // The oracle needs up to two polls of 100 ms to stop.
-        let delay = tester::run_time() - schedule.duration();
+        let delay = tester::timeline::run_time() - schedule.duration();
         assert!(delay <= Duration::from_millis(200), "the schedule ends {delay:?} late");
     });
     assert_eq!(run.verdict.report(), "", "{faults}");

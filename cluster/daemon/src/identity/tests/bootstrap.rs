@@ -70,7 +70,7 @@ fn a_server_that_recovers_in_term_0_keeps_its_cluster() {
     let mut group = Group::bootstrapped();
 
     // Save a header as Raft does: a checksum, followed by its encoding.
-    let mut header = raft::SavedHeader::default();
+    let mut header = raft::offline::SavedHeader::default();
     header.past = raft::consensus::Past::Recovering;
     let encoded = labgob::encode(&header).unwrap();
     let sealed = [&crc32fast::hash(&encoded).to_le_bytes()[..], &encoded].concat();

@@ -90,7 +90,7 @@ impl Group {
     pub(super) fn give_data(&self, id: u32) {
         let disk = &self.server(id).persister;
         if !has_data(disk) {
-            raft::begin_group_with(disk, Vec::new()).unwrap();
+            raft::offline::begin_group_with(disk, Vec::new()).unwrap();
         }
     }
 

@@ -3,8 +3,9 @@
 //! A [`Wish`] names a server by the id that the operator chose. It is checked against the current
 //! members, and becomes a [`Change`], which names the server by its number in Raft.
 
+use raft::ServerId;
 use raft::consensus::ChangeRejected;
-use raft::{Change, ServerId};
+use raft::membership::Change;
 
 use crate::config::for_servers;
 use crate::membership::peer::{Peer, Role};

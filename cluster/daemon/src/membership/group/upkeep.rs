@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use raft::consensus::Member;
-use raft::{Change, Index, Raft, ServerId};
+use raft::membership::Change;
+use raft::{Index, Raft, ServerId};
 
 use super::{Group, Peer};
 use crate::identity::{Identity, Unfit};

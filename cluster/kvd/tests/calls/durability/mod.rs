@@ -14,8 +14,8 @@ mod traced;
 use std::fs;
 
 use labrt::Persister;
-use raft::SavedHeader;
 use raft::messages::{AppendOutcome, VoteKind};
+use raft::offline::SavedHeader;
 use raft::rpc::{AppendEntries, RequestVote};
 
 use crate::strace::{Action, Call, Trace};

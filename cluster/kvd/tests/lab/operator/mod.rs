@@ -92,7 +92,7 @@ fn options() -> TestOptions {
 /// Runs one plan against `program`. `generate` creates the plan from the seed.
 fn run(program: Program, generate: fn(u64) -> Plan) {
     if !labrt::is_simulated() {
-        tester::inconclusive("the operator's machines exist only in the simulation");
+        tester::verdicts::inconclusive("the operator's machines exist only in the simulation");
     }
     let plan = report::choose_plan(generate);
 

@@ -80,7 +80,7 @@ fn append_client(harness: &AppendHarness) -> Client {
 #[test]
 fn appends_keep_up_on_slow_links() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        tester::require_simulator("measure short times");
+        tester::verdicts::require_simulator("measure short times");
         Penalty::FailureAtEnd.enforce();
         let (harness, replicas) = Servers::new(labrt::random_range(3..=7)).set_up();
         harness.cluster().begin("Test: appends on slow links, without faults");

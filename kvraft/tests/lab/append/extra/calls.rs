@@ -9,8 +9,9 @@ use std::time::Duration;
 use kvapi::Error;
 use kvapi::append::Clerk as _;
 use labrt::Instant;
+use tester::ServerName;
 use tester::kv::append::AppendHarness;
-use tester::{ServerName, run_time};
+use tester::timeline::run_time;
 
 use super::stage::{ANSWER_TIME, Stage, short_name};
 use super::tap::{SentRequest, TappedClerk};

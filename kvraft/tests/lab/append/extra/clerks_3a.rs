@@ -9,7 +9,9 @@ use std::time::Duration;
 use kvapi::append::Clerk as _;
 use labrpc::LinkFaults;
 use tester::kv::append::AppendHarness;
-use tester::{Finding, ServerName, TestOptions, lab_test, run_time};
+use tester::safety::Finding;
+use tester::timeline::run_time;
+use tester::{ServerName, TestOptions, lab_test};
 
 use super::calls::{Call, Write};
 use super::retries::NO_DETECTION;
@@ -195,7 +197,7 @@ fn silent_links() -> LinkFaults {
 #[test]
 fn a_clerk_waits_two_seconds_at_most_kv3a() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        tester::require_simulator("measure how long a clerk waits");
+        tester::verdicts::require_simulator("measure how long a clerk waits");
         let mut stage = Stage::new("Test: the timeout of a clerk (3A)");
         Penalty::Failure.enforce();
         let clerk_a = stage.clerk("clerk A");
@@ -254,7 +256,7 @@ fn a_call_outlasts_a_long_outage_kv3a() {
     const OUTAGE: Duration = Duration::from_secs(80);
 
     lab_test!(TestOptions::default().without_pauses(), || {
-        tester::require_simulator("let a long outage pass in an instant");
+        tester::verdicts::require_simulator("let a long outage pass in an instant");
         let mut stage = Stage::new("Test: a long outage (3A)");
         Penalty::Failure.enforce();
         let clerk_a = stage.clerk("clerk A");

@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use kvapi::append::Clerk as _;
 use labrpc::LinkFaults;
-use tester::{ServerName, lab_test, run_time};
+use tester::timeline::run_time;
+use tester::{ServerName, lab_test};
 
 use super::calls::{Call, PendingWrite, Write};
 use super::retries::DUPLICATE_GET;

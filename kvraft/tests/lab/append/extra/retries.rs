@@ -19,8 +19,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 use kvapi::append::Clerk as _;
+use tester::ServerName;
 use tester::kv::append::AppendHarness;
-use tester::{Finding, ServerName, run_time};
+use tester::safety::Finding;
+use tester::timeline::run_time;
 
 use super::calls::{Call, DELAYED_ANSWER_TIME, POLL_INTERVAL, PendingWrite, Write};
 use super::stage::{Stage, short_name};

@@ -8,7 +8,9 @@
 use std::time::Duration;
 
 use labrpc::LinkFaults;
-use tester::{Finding, Group, lab_test, run_time};
+use tester::safety::Finding;
+use tester::timeline::run_time;
+use tester::{Group, lab_test};
 
 use super::calls::{PendingWrite, Write};
 use super::retries::DUPLICATE_GET;

@@ -19,7 +19,9 @@ use kvapi::Error;
 use kvapi::append::Clerk as _;
 use kvraft::append::Machine;
 use tester::kv::append::AppendHarness;
-use tester::{Finding, Findings, Group, ServerName, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
+use tester::{Group, ServerName};
 
 use super::calls::Write;
 use super::tap::{SentRequest, TappedClerk};

@@ -6,9 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrpc::{Answer, ClientEnd, LinkFaults, Request, Transport};
+use labrpc::transport::{Answer, Request, Transport};
+use labrpc::{ClientEnd, LinkFaults};
 use parking_lot::Mutex;
-use tester::{Client, Cluster, ServerName, run_time};
+use tester::timeline::run_time;
+use tester::{Client, Cluster, ServerName};
 
 use crate::append::harness::CheckedClerk;
 

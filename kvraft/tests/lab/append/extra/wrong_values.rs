@@ -4,7 +4,7 @@
 //! shows which writes were executed, in which order, and how often. If "ab" is expected, then "aba"
 //! means that a write was repeated, "b" that one was lost, and "ba" that the two were reordered.
 
-use tester::Finding;
+use tester::safety::Finding;
 
 use super::calls::Retry;
 

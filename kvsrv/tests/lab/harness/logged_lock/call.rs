@@ -4,7 +4,8 @@ use std::fmt;
 use std::time::Duration;
 
 use kvapi::{Error, Version};
-use tester::{Finding, run_time};
+use tester::safety::Finding;
+use tester::timeline::run_time;
 
 use crate::witness::describe_outcome;
 

@@ -6,7 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvapi::Error;
-use tester::{Facts, Finding, TIME_LIMIT, run_time};
+use tester::Facts;
+use tester::safety::Finding;
+use tester::timeline::run_time;
+use tester::verdicts::TIME_LIMIT;
 
 use super::call::{Call, Method, Operation};
 

@@ -5,8 +5,9 @@
 
 use std::path::Path;
 
+use porcupine::details::{Limit, PartitionReport};
 use porcupine::formats::{History, Unit};
-use porcupine::{Explanation, Limit, Model, PartitionReport, Verdict, short_line};
+use porcupine::{Explanation, Model, Verdict, short_line};
 use serde_json::{Value, json};
 
 use super::{Summary, model_name};

@@ -11,8 +11,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use porcupine::details::{Limit, Stuck};
 use porcupine::formats::{History, Notes};
-use porcupine::{Explanation, Limit, Model, Report, Stuck, Verdict, one_line, short_line};
+use porcupine::{Explanation, Model, Report, Verdict, one_line, short_line};
 
 use crate::arguments::ModelName;
 use crate::weaker::Weaker;

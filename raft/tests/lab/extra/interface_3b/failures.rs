@@ -7,7 +7,8 @@
 use std::time::Duration;
 
 use raft::{ProposeError, Proposed, Role};
-use tester::{Finding, Findings, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
 
 use crate::extra::evidence::ServerEvidence;
 use crate::harness::{FIRST_INDEX, Fixture};

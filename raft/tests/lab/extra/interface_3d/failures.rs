@@ -6,7 +6,8 @@
 
 use std::time::Duration;
 
-use tester::{Finding, Findings, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
 
 use super::MAX_STATE_BYTES;
 use crate::extra::evidence::ServerEvidence;

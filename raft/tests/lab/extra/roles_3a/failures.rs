@@ -10,7 +10,8 @@
 use std::time::Duration;
 
 use raft::{Role, Status};
-use tester::{Finding, Findings, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
 
 use super::{IMMEDIATELY, Message};
 use crate::extra::evidence::{ServerEvidence, server_name, took_role_at};

@@ -8,7 +8,8 @@
 use std::time::Duration;
 
 use raft::Role;
-use tester::{Finding, Findings, run_time};
+use tester::safety::{Finding, Findings};
+use tester::timeline::run_time;
 
 use crate::extra::evidence::{ServerEvidence, took_role_at};
 use crate::harness::Fixture;

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use raft::Role;
-use tester::{Finding, Findings};
+use tester::safety::{Finding, Findings};
 
 use super::HANG;
 use crate::extra::evidence::{ServerEvidence, took_role_at};

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use raft::{Role, Status};
-use tester::{Finding, Findings};
+use tester::safety::{Finding, Findings};
 
 use super::RIVAL_LATENCY;
 use crate::extra::evidence::{ServerEvidence, server_name, took_role_at};

@@ -1,7 +1,7 @@
 //! Typed requests through any kind of clerk.
 
 use super::{CallError, Clerk, Service};
-use crate::{Accepts, Request};
+use crate::typed::{Accepts, Request};
 
 /// Sends blocking requests to one group. A clerk and a test's clerk are `Requester`s, and so is a
 /// closure, such as `move |request| client.call_within(timeout, request)` around a

@@ -43,7 +43,7 @@ impl<M: Service> Server<M> {
     /// The same as for [`start`](Server::start).
     pub fn start_changing(
         options: Options,
-        directory: raft::Directory,
+        directory: raft::membership::Directory,
         machine: M,
     ) -> Result<Server<M>, Error> {
         let machine = ExactlyOnce::new(machine, SESSION_WINDOW);

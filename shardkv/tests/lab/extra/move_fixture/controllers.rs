@@ -8,7 +8,7 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use labrpc::Answer;
+use labrpc::transport::Answer;
 use shardkv::{Change, ShardConfig};
 use tester::ServerName;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use labrt::JoinHandle;
 use tester::kv::KvHarness;
-use tester::run_time;
+use tester::timeline::run_time;
 
 use super::{CALL_LIMIT, MoveFixture, REQUEST_TIME};
 use crate::proxy::Proxy;

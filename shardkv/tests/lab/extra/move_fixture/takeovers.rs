@@ -2,7 +2,7 @@
 //! an earlier one has recorded. This file runs takeovers, stops them, and checks their results.
 
 use shardkv::{Change, ShardConfig};
-use tester::Findings;
+use tester::safety::Findings;
 
 use super::{MoveFixture, Running, Stop, any_call};
 use crate::proxy::{Call, STORE_SERVER};

@@ -64,12 +64,12 @@ impl FakeGroup {
     fn serve_step<M>(&self, service: Service, num_of: fn(&M::Args) -> ConfigNum) -> Service
     where
         M: Method<Reply = ShardReply>,
-        M::Args: rsm::Request<Machine, Reply = Result<(), Error>>,
+        M::Args: rsm::typed::Request<Machine, Reply = Result<(), Error>>,
     {
         let group = self.clone();
         service.method::<M>(move |args| {
             group.log.lock().push(LoggedRequest { method: M::METHOD, num: num_of(&args) });
-            ShardReply { outcome: rsm::Request::execute(args, &mut group.machine.lock()) }
+            ShardReply { outcome: rsm::typed::Request::execute(args, &mut group.machine.lock()) }
         })
     }
 }

@@ -6,7 +6,9 @@
 
 use std::time::Duration;
 
-use tester::{Findings, ServerName, run_time};
+use tester::ServerName;
+use tester::safety::Findings;
+use tester::timeline::run_time;
 
 use crate::dataset::keys_in_shard;
 use crate::harness::Fixture;

@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use kvapi::Error;
 use shardkv::ShardId;
-use tester::{Finding, ServerName};
+use tester::ServerName;
+use tester::safety::Finding;
 
 use super::{Diagnosis, StuckCall, is_recent};
 use crate::witness::facts::{Facts, Move, Restart};

@@ -4,7 +4,7 @@
 //! the clerk passed on the rejection of its own retry.
 
 use shardkv::ShardId;
-use tester::Finding;
+use tester::safety::Finding;
 
 use crate::proxy::client_node;
 use crate::witness::facts::Facts;

@@ -1,6 +1,7 @@
 //! Finds out what a server has really saved, so that its messages can be compared with its disk.
 
-use raft::{Index, SavedHeader};
+use raft::Index;
+use raft::offline::SavedHeader;
 
 use super::SAVED_BEFORE_SHOWN;
 

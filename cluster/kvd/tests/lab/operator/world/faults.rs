@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use labrt::sim::Stalls;
 use labrt::{Instant, Node};
-use tester::{FAULT_ROW, Kind};
+use tester::timeline::{FAULT_ROW, Kind};
 
 use super::{TICK, World};
 use crate::operator::machines::{MOVED, Machine, ip};
