@@ -3,8 +3,6 @@
 //! `make test LAB=4c` should run `lab test --lab=4c`. To check that without building anything,
 //! these tests put a stand-in for cargo on the path. It starts `lab` in a *dry run*, in which `lab`
 //! only prints the arguments that it has understood.
-//!
-//! The variables of earlier releases are checked separately, in `maintenance/compat`.
 
 use std::path::Path;
 use std::process::{Command, Output};
