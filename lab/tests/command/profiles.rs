@@ -43,13 +43,17 @@ fn every_command_takes_a_part_in_the_same_ways() {
 
 #[test]
 fn the_name_of_a_test_tells_what_to_build() {
+    // More than cargo's default members, which are only the course.
+    const EVERYTHING: &str = " --workspace --exclude=benches --exclude=porcupine \
+                              --exclude=labrpc-tests --exclude=labrt-tests";
+
     for (arguments, packages) in [
         (&["test", "figure8_3c"][..], " -p raft --test lab"),
         (&["sweep", "figure8_3c"], " -p raft --test lab"),
         (&["test", "4b", "snapshot", "--", "--nocapture"], " -p kvraft --test lab"),
         (&["test", "-p", "labgob", "a_length"], " -p labgob"),
         (&["test", "3", "RUN=-v -run '4A'"], " -p rsm --test lab"),
-        (&["test", "a_length"], "=json-render-diagnostics"),
+        (&["test", "a_length"], EVERYTHING),
     ] {
         let build = cargo_arguments(arguments, &[]);
         assert!(build.ends_with(packages), "{arguments:?}: {build}");
