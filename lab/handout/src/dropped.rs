@@ -80,7 +80,7 @@ impl Dropped {
         let folder = crate_root.unwrap_or(parent);
         lines
             .iter()
-            .filter_map(|line| without_visibility(line).strip_prefix("mod ")?.strip_suffix(';'))
+            .filter_map(|line| declared_module(line))
             .filter(|name| self.modules.contains(&format!("{folder}/{name}")))
             .collect()
     }
@@ -108,6 +108,11 @@ impl Dropped {
         add_orphaned_comments(lines, &mut unwanted);
         unwanted
     }
+}
+
+/// The name in a line such as `pub mod name;`.
+pub(crate) fn declared_module(line: &str) -> Option<&str> {
+    without_visibility(line).strip_prefix("mod ")?.strip_suffix(';')
 }
 
 fn dropped_modules(tracked: &[String], shipped: &BTreeMap<String, String>) -> BTreeSet<String> {

@@ -33,6 +33,13 @@ pub(crate) struct Layer {
     editable: Vec<String>,
 }
 
+impl Layer {
+    /// The files and folders of the repository that it takes.
+    pub(crate) fn sources(&self) -> impl Iterator<Item = &String> {
+        self.keep.iter().chain(self.replace.values())
+    }
+}
+
 /// The files of a handout, without their content.
 #[derive(Debug, Default)]
 pub(crate) struct FileList {

@@ -151,7 +151,7 @@ fn a_handout_takes_corrections() {
 
     // The update restores our files, and keeps everybody else's, whatever the settings of git.
     repo.write(".git/config", &(repo.read(".git/config") + git::AWKWARD_SETTINGS));
-    let printed = repo.update(&options);
+    let printed = repo.update(&[]);
     assert_eq!(repo.read("raft/tests/lab/election_3a.rs"), test);
     assert_eq!(repo.read("raft/src/raft.rs"), "// mine");
     assert_eq!(repo.read("syllabus.md"), "ours");
@@ -166,9 +166,80 @@ fn a_handout_takes_corrections() {
     // A second update changes nothing, and one for other parts is refused.
     let again = repo.update(&options);
     assert!(again.contains("up to date"), "{again}");
-    let other = repo.handout("--update", &["--labs", "2", "--solved", "2"]).output().unwrap();
-    assert!(String::from_utf8_lossy(&other.stderr).contains("the same --track"), "{other:?}");
+    for other in [["--labs", "2"], ["--solved", "2-3a"], ["--track", "rules"]] {
+        let output = repo.handout("--update", &other).output().unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(error.contains("leave out --track, --labs and --solved"), "{other:?}: {output:?}");
+    }
     repo.remove();
+}
+
+/// Learners may edit the given Raft and the stubs, and both can have mistakes of ours.
+#[test]
+fn a_correction_reaches_the_learners_files_and_keeps_their_edits() {
+    const UNTOUCHED: &str = "raft/src/raft.rs";
+    const EDITED: &str = "rsm/src/lib.rs";
+    const REWRITTEN: &str = "kvraft/src/versioned/clerk.rs";
+    const DELETED: &str = "kvraft/src/versioned/server.rs";
+    if git::is_missing() {
+        return;
+    }
+    let repo = Repository::new("corrected-given-code");
+    repo.generate(&["--labs", "4", "--solved", "2-3d"]);
+    let (raft, rsm) = (repo.read(UNTOUCHED), repo.read(EDITED));
+
+    // In the earlier release, each file began with a mistake.
+    for file in [UNTOUCHED, EDITED, REWRITTEN, DELETED] {
+        repo.write(file, &format!("// wrong\n{}", repo.read(file)));
+    }
+    repo.commit_all(&LEARNER, &["--amend"]);
+
+    // Work that is not committed stops the update.
+    let edited = repo.read(EDITED) + "// mine\n";
+    repo.write(EDITED, &edited);
+    assert!(!repo.handout("--update", &[]).output().unwrap().status.success());
+    assert_eq!(repo.read(EDITED), edited);
+
+    repo.write(REWRITTEN, "// mine\n");
+    fs::remove_file(repo.folder.join(DELETED)).unwrap();
+    repo.commit_all(&LEARNER, &[]);
+    let printed = repo.update(&[]);
+
+    assert_eq!(repo.read(UNTOUCHED), raft);
+    assert_eq!(repo.read(EDITED), rsm + "// mine\n");
+    assert_eq!(repo.read(REWRITTEN), "// mine\n");
+    assert!(!repo.has(DELETED));
+    assert!(printed.contains(&format!("{REWRITTEN} stays as it is")), "{printed}");
+    assert_eq!(repo.git(&["status", "--porcelain"]), "");
+
+    // An option that is left out keeps its original value.
+    assert!(repo.update(&["--labs", "4"]).contains("up to date"));
+    repo.remove();
+}
+
+/// A wrong guess at the options would reveal a solution, or remove given code.
+#[test]
+fn a_handout_without_a_record_of_its_options_is_updated_with_the_same_ones() {
+    if git::is_missing() {
+        return;
+    }
+    for options in [
+        "--labs 4 --solved 2-3d",
+        "--labs 4a,5b",
+        "--labs 2 --solved 1,3a-3b",
+        "--labs 2 --solved 3a-3c,4a --track rules",
+        "--labs 3 --solved 2,4a-4b,5,kv3a",
+    ] {
+        let repo = Repository::new("without-record");
+        repo.generate(&Vec::from_iter(options.split(' ')));
+        let original = repo.git(&["rev-parse", "HEAD"]);
+        repo.git(&["rm", "--quiet", handout::ORIGIN]);
+        repo.commit_all(&LEARNER, &["--amend"]);
+
+        repo.update(&[]);
+        assert_eq!(repo.git(&["diff", "--stat", original.trim(), "HEAD"]), "", "{options}");
+        repo.remove();
+    }
 }
 
 /// Handouts used to have no Makefile. An update brings the make commands to all learners, including
@@ -212,7 +283,7 @@ fn a_correction_adds_the_make_commands_and_keeps_every_makefile() {
     let printed = staff.update(&options);
     pulling.git(&[&LEARNER[..], &["pull", "--no-rebase", "--no-edit"]].concat());
     patching.write("correction.patch", &staff.suggested_patch(&printed));
-    patching.git(&["apply", "correction.patch"]);
+    patching.git(&["apply", "--reject", "correction.patch"]);
 
     for repo in [staff, pulling, patching] {
         assert_eq!(repo.read("Makefile"), OWN_RULES);
@@ -247,8 +318,7 @@ fn a_correction_adds_the_classic_lab() {
     repo.write("kvraft/src/lib.rs", &mine);
     repo.commit_all(&LEARNER, &[]);
 
-    let with_classic_lab = ["--labs", "4,kv3", "--solved", "2-3"];
-    repo.update(&with_classic_lab);
+    repo.update(&["--labs", "kv3"]);
 
     // The crate's root has both changes.
     let crate_root = repo.read("kvraft/src/lib.rs");
@@ -259,7 +329,8 @@ fn a_correction_adds_the_classic_lab() {
     assert!(repo.read("kvraft/src/append/machine.rs").contains("todo!(\"KV3A: "));
     assert!(repo.read("kvraft/tests/lab/main.rs").contains("mod append;"));
     assert!(repo.read("README.md").contains("`cargo lab test kv3b`"));
-    assert!(repo.update(&with_classic_lab).contains("up to date"));
+    assert!(repo.update(&[]).contains("up to date"));
+    assert!(repo.update(&["--labs", "4,kv3", "--solved", "2-3"]).contains("up to date"));
     repo.remove();
 }
 

@@ -6,3 +6,4 @@ mod machines;
 mod pages;
 mod plans;
 mod selection;
+mod strays;

@@ -134,6 +134,10 @@ fn classify(name: &str, entry: &Entry, handout: &Plan, received: &Received) -> F
     if name == "GNUmakefile" {
         return FileKind::Given;
     }
+    // The record of a handout's options is not part of the grader's own handout.
+    if name == handout::ORIGIN {
+        return FileKind::Given;
+    }
     match original {
         Some(original) if has_same_lines(entry, &original.bytes) => FileKind::Given,
         _ if received.is_editable(name) => FileKind::OtherLab,
