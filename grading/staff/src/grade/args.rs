@@ -19,7 +19,7 @@ pub struct GradeArgs {
     /// The grade file, which names the graded parts and their points (docs/teaching/grading.md)
     #[arg(long, required_unless_present_any = ["again", "table"])]
     pub(super) points: Option<PathBuf>,
-    /// The track of the handout; default: that of the grade.toml
+    /// The track of the handout; default: that of the grade file
     #[arg(long, value_enum)]
     pub(super) track: Option<Track>,
     /// The students' folders, git repositories, archives and Rust files

@@ -86,7 +86,7 @@ impl Grader {
 fn check_listed_bugs_exist(grade_file: &GradeFile, gallery: &[Bug]) -> Result<()> {
     for id in grade_file.bugs.keys() {
         if !gallery.iter().any(|bug| bug.id == *id) {
-            bail!("grade.toml: maintenance/gallery/ has no bug {id}");
+            bail!("the grade file names the bug {id}, which maintenance/gallery/ does not have");
         }
     }
     Ok(())

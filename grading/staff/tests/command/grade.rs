@@ -76,12 +76,13 @@ fn a_cheat_that_runs_gains_nothing() {
     fs::remove_dir_all(folder).unwrap();
 }
 
-/// Asserts that the report's entry `test` gives a cheat no points, for the expected reason.
+/// Asserts that the report's entry `test` takes a cheat's points, for the expected reason.
 fn assert_cheat_failed(name: &str, test: &serde_json::Value, verdict: &Verdict) {
     // There is one run under a public seed, and one under a secret seed.
     let runs = test["runs"].as_array().unwrap();
     assert_eq!(runs.len(), 2, "{name}");
-    assert_eq!(test["points"], 0.0, "{name}: {test:#}");
+    let share = if matches!(verdict, Verdict::DoesNotRepeat) { 0.5 } else { 0.0 };
+    assert_eq!(test["share"], share, "{name}: {test:#}");
 
     match verdict {
         Verdict::DoesNotRepeat => assert_eq!(runs[0]["unrepeatable"], true, "{name}: {test:#}"),

@@ -1,4 +1,4 @@
-//! Grade files that load, but would give wrong points.
+//! Grade files that load, but would give wrong points or are not safe to grade with.
 
 use crate::course::Course;
 
@@ -19,4 +19,20 @@ fn doubtful_settings_are_listed_until_the_class_is_graded_without_them() {
     course.write("grade.toml", sound);
     course.grade("--new");
     assert!(!course.needs_a_look().contains("The grade file has"));
+}
+
+/// A report of release 0.1 does not say which defaults it was graded under.
+#[test]
+fn a_grading_is_repeated_under_its_own_defaults() {
+    let course = Course::new();
+    course.write_whole_lab("in/ada", "fn f() {}");
+    course.grade("");
+    course.run("--again ada --out @/out --read-only");
+    let mut report = course.report("ada");
+    assert_eq!(report["defaults"], "0.2");
+
+    report.as_object_mut().unwrap().remove("defaults");
+    course.write("out/ada/runs/2/report.json", report.to_string());
+    course.run("--again ada --out @/out --read-only");
+    assert!(course.read("out/ada/runs/3/report.json").contains(r#""defaults": "0.1""#));
 }

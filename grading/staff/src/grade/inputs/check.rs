@@ -16,6 +16,7 @@ use crate::grade::lateness::term::Teams;
 use crate::grade::lateness::{state_text, versions};
 use crate::grade::output::report::{POINTS_TOLERANCE, Report, Status};
 use crate::grade::output::results;
+use crate::grade::scoring::grade_file::settings_in;
 use crate::grade::students::class::Class;
 use crate::grade::students::inbox::{self, Entry};
 use crate::grade::students::names::{Origin, safe_name};
@@ -386,7 +387,8 @@ impl Assignment<'_> {
         for (name, report) in self.reports {
             if report.status != Status::Unreadable && seen.insert(report.grade_file_digest()) {
                 let saved = std::fs::read_to_string(self.folder.join(name).join("grade.toml"));
-                if saved.ok().and_then(|text| text.parse().ok()).as_ref() != Some(&current.settings)
+                if saved.ok().and_then(|text| settings_in(&text)).as_ref()
+                    != Some(&current.settings)
                 {
                     unlike.insert(report.grade_file_digest());
                 }

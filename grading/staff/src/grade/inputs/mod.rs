@@ -23,7 +23,7 @@ use super::args::GradeArgs;
 use super::output::io::write_atomically;
 use super::output::report::fingerprint;
 use super::output::results::Results;
-use super::scoring::grade_file::GradeFile;
+use super::scoring::grade_file::{GradeFile, settings_in};
 pub use uploads::State;
 use uploads::Uploads;
 
@@ -58,7 +58,7 @@ pub struct CurrentGradeFile {
     pub max_points: f64,
     /// `None` if the file is gone or serves another assignment. It then counts as it was given.
     path: Option<String>,
-    /// Its contents without comments and layout.
+    /// Its contents, as [`settings_in`] gives them.
     settings: toml::Table,
     track: String,
     is_track_overridden: bool,
@@ -151,7 +151,7 @@ impl GivenGradeFile {
         Some(CurrentGradeFile {
             max_points: file.max_points(),
             path: None,
-            settings: text.parse().ok()?,
+            settings: settings_in(text)?,
             track: self.track.as_deref().unwrap_or(file.track.name()).to_owned(),
             is_track_overridden: self.track.is_some(),
             needs_key: file.secret_runs > 0,

@@ -155,7 +155,7 @@ impl Term {
     /// Selects the assignment to grade, and reads the results of the others.
     pub fn select(&mut self, title: &str) -> Result<()> {
         let Some(assignment) = self.assignment.get(title) else {
-            bail!("there is no [assignment.{title:?}], the title in the grade.toml");
+            bail!("there is no [assignment.{title:?}], the title in the grade file");
         };
         assignment.check_times()?;
         title.clone_into(&mut self.title);

@@ -224,8 +224,9 @@ mod tests {
 
     /// A violation may show in only one run of a hundred, yet it is worse than a hundred slow runs.
     #[test]
-    fn by_default_a_broken_safety_rule_lowers_its_part_and_those_after_it() {
-        let grade_file = three_items("");
+    fn under_the_defaults_of_0_1_a_violation_lowers_its_part_and_those_after_it() {
+        let mut grade_file = three_items("");
+        grade_file.use_defaults_of_0_1().unwrap();
         let mut tests = [scored(2, &["pass"]), scored(1, &["pass", "fail"]), scored(0, &["fail"])];
         assert_eq!(grade_file.award(&mut tests), None);
         assert_eq!(tests.each_ref().map(|test| test.points), [9.0, 9.0, 9.0]);
@@ -242,8 +243,8 @@ mod tests {
     }
 
     #[test]
-    fn a_violation_that_does_not_spread_lowers_its_own_item_once() {
-        let grade_file = three_items("broken_safety = 0.5\nviolation_spreads = false");
+    fn a_violation_lowers_only_its_own_item_and_only_once() {
+        let grade_file = three_items("broken_safety = 0.5");
         let violating = |item, name: &str| {
             let mut test = Scored { test: name.to_owned(), ..scored(item, &["unsafe"]) };
             test.runs[0].what = "two leaders".to_owned();
@@ -345,7 +346,7 @@ mod tests {
         let mut grade_file = three_items("unsafe_most = 0.27");
         let mut tests = [scored(1, &["unsafe"]), scored(0, &["pass"])];
         let explanation = grade_file.award(&mut tests).unwrap();
-        assert!(explanation.ends_with("40 % of their points, and all together 27 %"));
+        assert!(explanation.ends_with("70 % of their points, and all together 27 %"));
         // The cap is 27 % of the 20 points of both tests.
         assert!((tests[0].points + tests[1].points - 5.4).abs() < 1e-9);
 

@@ -50,8 +50,7 @@ fn cap_warning(grade_file: &GradeFile) -> Option<String> {
     Some(format!(
         "The grade file has `unsafe_most = {cap}`, so it pays to leave out work: a safety \
          violation in {:?} leaves at most {capped_points:.2} points, while failing all of that \
-         item leaves up to {:.2}. Remove the setting, set `broken_safety = 0.7` and \
-         `violation_spreads = false`, and grade again with --new.",
+         item leaves up to {:.2}. Remove the setting, and grade again with --new.",
         item.tests,
         max_points - item.points
     ))

@@ -33,6 +33,7 @@ use super::notes;
 use crate::grade::lateness::calendar::Moment;
 use crate::grade::lateness::penalty;
 use crate::grade::lateness::versions::Version;
+use crate::grade::scoring::grade_file::Defaults;
 use crate::grade::scoring::points::Scored;
 use crate::grade::students::names::Origin;
 
@@ -93,6 +94,8 @@ pub struct Report {
     pub release: String,
     /// The track of the handout; empty in reports of earlier releases.
     pub track: String,
+    /// What the settings were that the grade file left out.
+    pub defaults: Defaults,
 
     // The grade.
     /// The result of the computation at the top of this file.
