@@ -19,6 +19,9 @@ jobs:
       - uses: actions/checkout@v5
       - name: Rust
         run: rustup toolchain install stable --profile minimal --component rustfmt,clippy && rustup default stable
+      # The step `newcomer` grades as the manual does, which needs a sandbox.
+      - name: Allow user namespaces
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - name: All checks
         run: .ci/run full
 

@@ -92,7 +92,8 @@ pub struct GradeArgs {
     /// solution
     #[arg(long)]
     pub(super) full: bool,
-    /// Use this sandbox; default: the strongest one that works here
+    /// Use this sandbox; default: the strongest one that works here. To run submissions with your
+    /// own rights, you must say none
     #[arg(long, value_enum)]
     pub(super) sandbox: Option<Kind>,
 

@@ -54,7 +54,11 @@ fn a_cheat_that_runs_gains_nothing() {
     let folder = prepare_folder("cheats", toml);
 
     let this = std::env::current_exe().unwrap().display().to_string();
-    let output = grade_command(&folder).args(["--binary", &this, "--jobs", "8"]).output().unwrap();
+    let mut command = grade_command(&folder);
+    let mut output = command.args(["--binary", &this, "--jobs", "8"]).output().unwrap();
+    if text(&output).contains("no sandbox works") {
+        output = command.args(["--sandbox", "none"]).output().unwrap();
+    }
     let text = text(&output);
     assert!(output.status.success(), "{text}");
 

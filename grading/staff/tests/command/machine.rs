@@ -1,9 +1,11 @@
 //! A fault of the grading machine is never a student's result. A script stands in for cargo, so
 //! nothing is compiled.
 
+use std::ffi::OsStr;
 use std::fs;
 
 use crate::course::{Course, SERVER};
+use crate::environment::isolated;
 use crate::text;
 
 /// The stand-in for cargo. Files next to it select the fault of the machine:
@@ -48,7 +50,7 @@ fn course() -> Course {
 fn grade(course: &Course, expected_code: i32) -> String {
     let mut command = course.command(
         "--points @/grade.toml --secret @@/key --submission @/in/* --out @/out \
-         --build @/build --new",
+         --build @/build --new --sandbox none",
     );
     let output = command.env("CARGO", course.path("cargo")).output().unwrap();
     assert_eq!(output.status.code(), Some(expected_code), "{}", text(&output));
@@ -83,5 +85,41 @@ fn missing_crates_are_downloaded() {
         grade(&course, SUCCESS);
         assert_eq!(course.report("ada")["problem"], "error: the student's\n");
         fs::remove_dir_all(course.path("out")).unwrap();
+    }
+}
+
+/// In a user namespace in which no further one may be made, as on Ubuntu 24.04, no sandbox works.
+#[test]
+fn without_a_sandbox_the_grader_needs_permission() {
+    const FORBID_NAMESPACES: &str = "echo 0 >/proc/sys/user/max_user_namespaces && \
+                                     exec setpriv --bounding-set=-all --inh-caps=-all -- \"$@\"";
+    let restricted = |program: &OsStr| {
+        let mut command = isolated("unshare");
+        command.args(["--user", "--map-root-user", "sh", "-c", FORBID_NAMESPACES, "sh"]);
+        command.arg(program);
+        command
+    };
+    if !restricted("true".as_ref()).output().is_ok_and(|output| output.status.success()) {
+        return println!("SKIPPED: unshare cannot make a user namespace");
+    }
+
+    let course = course();
+    let grade_with = |option: &str| {
+        let grader = course.command(&format!(
+            "--points @/grade.toml --secret @@/key --submission @/in/* --out @/out \
+             --build @/build {option}"
+        ));
+        let mut command = restricted(grader.get_program());
+        command.args(grader.get_args()).env("CARGO", course.path("cargo")).output().unwrap()
+    };
+
+    let refused = grade_with("");
+    assert_eq!(refused.status.code(), Some(ERROR), "{}", text(&refused));
+    assert!(text(&refused).contains("--sandbox none"), "{}", text(&refused));
+    assert!(!course.path("out").exists());
+
+    for option in ["--read-only", "--sandbox none"] {
+        let output = grade_with(option);
+        assert!(output.status.success(), "{option}: {}", text(&output));
     }
 }

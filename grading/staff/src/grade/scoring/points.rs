@@ -6,6 +6,7 @@
 //! 3. [`GradeFile::costs`] prices the *findings*, which are the places where the source breaks a
 //!    rule such as the ban on clocks.
 
+use anyhow::{Result, bail};
 use lab::rules::{Finding, Rule};
 use serde::{Deserialize, Serialize};
 
@@ -54,7 +55,21 @@ impl Item {
 impl GradeFile {
     /// Whether a broken rule rejects the submission.
     pub fn rejects(&self, finding: &Finding) -> bool {
-        !self.rule_prices.contains_key(&finding.rule) && !finding.rule.is_mild()
+        let is_priced =
+            self.rule_prices.contains_key(&finding.rule) && may_have_price(finding.rule);
+        !is_priced && !finding.rule.is_mild()
+    }
+
+    /// Refuses a price that [`rejects`](GradeFile::rejects) would ignore.
+    pub fn check_prices(&self) -> Result<()> {
+        match self.rule_prices.keys().find(|rule| !may_have_price(**rule)) {
+            Some(rule) => bail!(
+                "`{rule}` cannot have a price, because such code could read the key and other \
+                 students' work. Remove it from [price]; a submission that breaks this rule is \
+                 rejected"
+            ),
+            None => Ok(()),
+        }
     }
 
     /// Gives the tests their points. If safety violations have lowered them, returns the sentences
@@ -129,6 +144,12 @@ impl GradeFile {
         // TOML has `inf` and `nan`, but a report with such a number could not be read back.
         if costs.is_finite() { costs } else { self.max_points() }
     }
+}
+
+/// Whether code that breaks this rule is safe to build and run. All other rules guard some way to
+/// read files, at build time or in the sandbox, or to hide a name from the search.
+fn may_have_price(rule: Rule) -> bool {
+    rule.is_mild() || matches!(rule, Rule::Statics | Rule::Threads)
 }
 
 /// A run that has broken a safety rule.
@@ -364,5 +385,10 @@ mod tests {
         assert!(!grade_file.rejects(&finding(Rule::Clocks)));
         assert_eq!(grade_file.costs(&[finding(Rule::Processes)]), 0.0);
         assert!(grade_file.rejects(&finding(Rule::Processes)));
+
+        // A grade file that was saved with a grading may have any price.
+        let lenient = three_items("price = { statics = 2, files = 2 }");
+        assert!(!lenient.rejects(&finding(Rule::Statics)));
+        assert!(lenient.rejects(&finding(Rule::Files)));
     }
 }
