@@ -4,12 +4,12 @@
 //! it runs the tests in a sandbox. To test the sandbox, this very program is graded: its tests in
 //! [`crate::cheats`] misbehave when the grader runs them.
 
-use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::cheats::{CHEATS, LEFT_BEHIND, Verdict};
+use crate::course::Course;
 use crate::{command, temporary, text};
 
 /// Makes a folder with a `grade.toml` and a key.
@@ -165,43 +165,41 @@ fn forbidden_names_reject_a_submission() {
     fs::remove_dir_all(folder).unwrap();
 }
 
-/// `grading/publish` copies the students' pages.
 #[test]
-fn published_pages_have_no_names() {
-    let toml =
-        "title = \"3A\"\nlabs = \"3a\"\nsolved = \"2\"\n[[item]]\ntests = \"3a\"\npoints = 1\n";
-    let folder = prepare_folder("publish", toml);
-    let sources = folder.join("noël+b.noé/raft/src");
-    fs::create_dir_all(&sources).unwrap();
-    fs::write(sources.join("raft.rs"), "fn f() {}").unwrap();
-    // A second submission causes a note that quotes its file name, which must not be published.
-    fs::write(folder.join("noël+b.noé.zip"), "").unwrap();
+fn only_pseudonyms_and_points_are_published() {
+    let course = Course::new();
+    let names = ["ada", "bob", "eve", "kim", "lee", "noël+b.noé"];
+    for name in names {
+        course.write_whole_lab(&format!("in/{name}"), "fn f() {}");
+    }
+    course.write("in/ada/Ada_Lovelace_report.pdf", "text");
+    course.grade("");
+    course.pretend_graded("ada", 90.0);
+    course.write("out/by-hand.csv", "name,add,set,reason\nada,-5,,Lovelace could not explain\n");
+    course.update_tables();
 
-    let mut command = grade_command(&folder);
-    command.args(["--read-only", "--submission"]).arg(folder.join("noël+b.noé"));
-    command.arg(folder.join("noël+b.noé.zip"));
-    assert!(command.output().unwrap().status.success());
+    let published = publish(&course, "one");
+    assert_eq!(published, publish(&course, "two"), "a student keeps the pseudonym");
 
-    let first = publish_anonymously(&folder, "one");
-    let second = publish_anonymously(&folder, "two");
-    assert_eq!(first, second, "a student keeps the pseudonym");
-    fs::remove_dir_all(folder).unwrap();
+    // Only Ada's tests have run. The rows are sorted, so that their order reveals no name.
+    let pseudonyms = course.read("out/pseudonyms.csv");
+    let mut rows = Vec::new();
+    for (pseudonym, name) in pseudonyms.lines().filter_map(|line| line.split_once(',')) {
+        let points = if name == "ada" { "85.00" } else { "" };
+        rows.push(format!("{pseudonym},{points},100.00\n"));
+    }
+    rows.sort();
+    assert_eq!(rows.len(), names.len());
+    assert_eq!(published, format!("pseudonym,points,max_points\n{}", rows.concat()));
 }
 
-/// Publishes Noël's result to the subfolder `name`, and checks that it does not reveal who he is.
-/// Returns his pseudonym.
-fn publish_anonymously(folder: &Path, name: &str) -> OsString {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../publish");
-    let to = folder.join(name);
-    let run =
-        Command::new(&script).arg(folder.join("out")).arg(&to).env("LC_ALL", "C").output().unwrap();
-    assert!(run.status.success(), "{}", text(&run));
+/// Publishes the results to a new folder, and returns the text of its only file.
+fn publish(course: &Course, folder: &str) -> String {
+    let mut script = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../publish"));
+    script.arg(course.path("out")).arg(course.path(folder)).env("LC_ALL", "C");
+    let output = script.output().unwrap();
+    assert!(output.status.success(), "{}", text(&output));
 
-    let student = fs::read_dir(to).unwrap().next().unwrap().unwrap();
-    let page = fs::read_to_string(student.path().join("index.html")).unwrap();
-    assert!(page.contains("of 1.00 points") && !page.contains("no\u{eb}"), "{page}");
-    let results = read_json(&student.path().join("results.json")).to_string();
-    assert!(!page.contains(".zip") && !results.contains(".zip"), "{page}{results}");
-    assert!(!student.path().join("report.json").exists());
-    student.file_name()
+    assert_eq!(fs::read_dir(course.path(folder)).unwrap().count(), 1);
+    course.read(&format!("{folder}/points.csv"))
 }

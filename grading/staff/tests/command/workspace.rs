@@ -100,3 +100,19 @@ fn a_private_copy_for_grading_has_no_other_workflow() {
     let workflows = entries(&copy.path(".github/workflows"));
     assert_eq!(workflows, [copy.path(".github/workflows/grade.yml")]);
 }
+
+/// After a failed step, GitHub skips all later ones except those that have a condition.
+#[test]
+fn the_grading_workflow_does_nothing_in_a_public_repository() {
+    let path = handout::root().unwrap().join("grading/github/grade.yml");
+    let text = std::fs::read_to_string(path).unwrap();
+    let workflow = yaml_rust2::YamlLoader::load_from_str(&text).unwrap().remove(0);
+    let (first, others) =
+        workflow["jobs"]["grade"]["steps"].as_vec().unwrap().split_first().unwrap();
+
+    assert_eq!(first["if"].as_str(), Some("github.event.repository.visibility != 'private'"));
+    assert!(first["run"].as_str().unwrap().ends_with("exit 1\n"));
+    for condition in others.iter().filter_map(|step| step["if"].as_str()) {
+        assert!(condition.ends_with("&& github.event.repository.visibility == 'private'"));
+    }
+}

@@ -277,8 +277,7 @@ impl Report {
         self.notes.iter().chain(&self.regraded)
     }
 
-    /// The notes as the student sees them, a line each. `grading/publish` finds them by their first
-    /// word.
+    /// The notes as the student sees them, a line each.
     fn notes_for_student(&self) -> String {
         let all = self.all_notes().chain([&self.by_hand]).filter(|note| !note.is_empty());
         all.map(|note| format!("Note: {}\n", notes::for_student(note).replace('\n', " "))).collect()
