@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::args::GradeArgs;
@@ -40,6 +41,14 @@ impl Settings {
     pub fn read(results: &Path) -> Result<Settings> {
         let path = results.join(SETTINGS);
         let Ok(bytes) = std::fs::read(&path) else { return Ok(Settings::default()) };
+        let is_ours = serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(&bytes)
+            .is_ok_and(|keys| keys.is_empty() || keys.contains_key("term"));
+        ensure!(
+            is_ours,
+            "{} is damaged, or was not written by `lab grade`, which would replace it: move it, or \
+             choose another --out",
+            path.display()
+        );
         serde_json::from_slice(&bytes).with_context(|| path.display().to_string())
     }
 

@@ -36,6 +36,8 @@ mod other_work;
 #[cfg(unix)]
 mod outdated;
 #[cfg(unix)]
+mod outputs;
+#[cfg(unix)]
 mod penalties;
 #[cfg(unix)]
 mod platforms;

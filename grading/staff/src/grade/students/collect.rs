@@ -26,6 +26,15 @@ pub fn collect(roster: &Roster, folder: &Path) -> Result<Vec<Upload>> {
     let mut uploads = Vec::new();
     for person in roster.people.iter().filter(|person| !person.repository.is_empty()) {
         let path = folder.join(format!("{}.git", person.key));
+        let is_bare_repository = path.join("HEAD").is_file() && path.join("objects").is_dir();
+        if path.exists() && !is_bare_repository {
+            bail!(
+                "--collect: {} is not an earlier clone, and would be replaced: move it, or choose \
+                 another folder",
+                path.display()
+            );
+        }
+
         let problem = update_clone(&person.repository, &path, folder)?;
         let label = Label { student: person.key.clone(), ..Label::default() };
         uploads.push(Upload { path, label, problem, ..Upload::default() });

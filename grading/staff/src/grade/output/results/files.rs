@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use serde::de::DeserializeOwned;
 
 /// The files of a grading. The report is copied last, so its presence shows that a copy is
@@ -78,6 +78,17 @@ pub fn migrate_legacy_grading(student_folder: &Path) -> Result<()> {
         copy_grading(student_folder, &new)?;
         fs::rename(new, grading_folder(student_folder, 1))?;
     }
+    Ok(())
+}
+
+/// Refuses a folder that is in use for something else, because a grading replaces [`FILES`] in it.
+pub fn check_is_for_gradings(student_folder: &Path) -> Result<()> {
+    let names = names_in(student_folder)?;
+    ensure!(
+        names.is_empty() || names.contains("runs") || names.contains(REPORT),
+        "{} has other files than results, which a grading could replace: choose another --out",
+        student_folder.display()
+    );
     Ok(())
 }
 

@@ -31,7 +31,10 @@ use super::report::{Report, Status};
 use crate::grade::lateness::arrival::Arrival;
 use crate::grade::lateness::due::Due;
 pub use counted::Counted;
-use files::{Grading, grading_folder, grading_numbers, migrate_legacy_grading, names_in};
+use files::{
+    Grading, check_is_for_gradings, grading_folder, grading_numbers, migrate_legacy_grading,
+    names_in,
+};
 pub use files::{copy_grading, read_report, save_inputs};
 use summary::read_summary;
 pub use summary::summaries;
@@ -126,6 +129,7 @@ impl Results {
     pub fn begin_grading(&self, name: &str) -> Result<PathBuf> {
         let _lock = self.lock()?;
         let student_folder = self.folder.join(name);
+        check_is_for_gradings(&student_folder)?;
         migrate_legacy_grading(&student_folder)?;
 
         let number = grading_numbers(&student_folder).last().map_or(1, |last| last + 1);
