@@ -1,11 +1,14 @@
 //! Runs the tests of one submission on several workers, and turns the runs into points.
 //!
-//! The runs of each test are cut into batches, which the workers take from one queue. Batches
-//! finish in any order, and a test is scored as soon as all its runs are in.
+//! The runs are made in *rounds*, each of which has a batch of consecutive runs of every test.
+//! Workers take the batches from one queue, and whenever a round has ended, all tests are scored by
+//! the runs so far. A grader that is stopped therefore leaves a score from fewer seeds, and never
+//! one that lacks some tests.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
 use std::io::Write as _;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
@@ -22,8 +25,10 @@ use super::stage::Stage;
 use crate::grade::Grader;
 use crate::grade::output::report::{Report, Status};
 
-/// How many runs a worker takes from the queue at a time.
-const RUNS_PER_BATCH: usize = 25;
+/// The runs of each test in the first rounds, which are short so that there is a score early.
+const RUNS_IN_FIRST_ROUNDS: [usize; 2] = [1, 9];
+/// The same for all later rounds, which are long because each batch starts a sandbox.
+const RUNS_IN_LATER_ROUNDS: usize = 45;
 
 /// At most this many bytes of a test's output are saved.
 const MAX_OUTPUT_BYTES: usize = 256 << 10;
@@ -34,16 +39,19 @@ struct TestProgress<'a> {
     planned: Vec<RunSpec>,
     /// The results that have arrived, by their index in `planned`.
     received: BTreeMap<usize, Graded>,
+    /// Counts the killed runs in all batches of the test, so that a hanging test can be given up.
+    killed_runs: Arc<AtomicU32>,
 }
 
 impl TestProgress<'_> {
-    /// Records consecutive runs. Once the test is complete, returns all its runs in order.
-    fn add(&mut self, first_run: usize, runs: Vec<Graded>) -> Option<Vec<Graded>> {
-        self.received.extend((first_run..).zip(runs));
-        if self.received.len() < self.planned.len() {
-            return None;
-        }
-        Some(std::mem::take(&mut self.received).into_values().collect())
+    /// Whether all runs of a round have arrived.
+    fn has_finished(&self, round: &Range<usize>) -> bool {
+        (round.start..round.end.min(self.planned.len())).all(|run| self.received.contains_key(&run))
+    }
+
+    /// The results of a round and of those before it.
+    fn runs_through(&self, round: &Range<usize>) -> Vec<Graded> {
+        self.received.range(..round.end).map(|(_, run)| run.clone()).collect()
     }
 }
 
@@ -55,7 +63,7 @@ struct Batch {
     /// The index of the first of `specs` among all runs of the test.
     first_run: usize,
     specs: Vec<RunSpec>,
-    /// Counts the killed runs in all batches of the test, so that a hanging test can be given up.
+    /// See [`TestProgress::killed_runs`].
     killed_runs: Arc<AtomicU32>,
 }
 
@@ -66,7 +74,7 @@ struct BatchResult {
 }
 
 impl Grader {
-    /// Runs the tests that give points. The report is written after each of them. Returns the
+    /// Runs the tests that give points. The report is written after each round. Returns the
     /// copies of the test binaries, from which failed runs can be replayed.
     pub fn run_tests(&self, tests: &[Test], report: &mut Report, folder: &Path) -> Result<Stage> {
         let stage = Stage::new(tests)?;
@@ -78,16 +86,27 @@ impl Grader {
                 test,
                 planned: self.plan_runs(test),
                 received: BTreeMap::new(),
+                killed_runs: Arc::default(),
             })
             .collect();
 
-        let results = self.start_workers(batches(&progress));
+        let most_runs = progress.iter().map(|test| test.planned.len()).max().unwrap_or(0);
+        let mut open_rounds = rounds(most_runs);
+        let results = self.start_workers(batches(&progress, &open_rounds));
         for result in results.iter() {
             let BatchResult { batch, output } = result?;
             write_printed(folder, &batch.test, &output.printed)?;
-            if let Some(runs) = progress[batch.test_index].add(batch.first_run, output.runs) {
-                self.add_to_report(report, self.score(&batch.test, runs, &graded), &graded);
+            progress[batch.test_index].received.extend((batch.first_run..).zip(output.runs));
+
+            // With several workers, a round can end before an earlier one.
+            while let Some(round) = open_rounds.front()
+                && progress.iter().all(|test| test.has_finished(round))
+            {
+                let score =
+                    |test: &TestProgress| self.score(test.test, test.runs_through(round), &graded);
+                self.award_points(report, progress.iter().map(score).collect());
                 report.write(folder)?;
+                open_rounds.pop_front();
             }
         }
 
@@ -123,11 +142,9 @@ impl Grader {
         graded
     }
 
-    /// Adds a finished test at its place in `order`. All points are then awarded anew, because a
-    /// safety violation in this test also lowers those of others.
-    fn add_to_report(&self, report: &mut Report, finished: Scored, order: &[Test]) {
-        report.tests.push(finished);
-        report.tests.sort_by_key(|scored| order.iter().position(|test| test.name() == scored.test));
+    /// Replaces the tests of a report, and computes its points.
+    fn award_points(&self, report: &mut Report, tests: Vec<Scored>) {
+        report.tests = tests;
         report.safety = self.grade_file.award(&mut report.tests).unwrap_or_default();
         report.add_up();
     }
@@ -200,19 +217,34 @@ impl Worker {
     }
 }
 
-/// Cuts the planned runs of all tests into batches.
-fn batches(tests: &[TestProgress]) -> VecDeque<Batch> {
+/// Divides the indexes of a test's runs into rounds.
+fn rounds(run_count: usize) -> VecDeque<Range<usize>> {
+    let mut rounds = VecDeque::new();
+    let mut start = 0;
+    while start < run_count {
+        let length = RUNS_IN_FIRST_ROUNDS.get(rounds.len()).unwrap_or(&RUNS_IN_LATER_ROUNDS);
+        rounds.push_back(start..start + length);
+        start += length;
+    }
+    rounds
+}
+
+/// Cuts the planned runs of all tests into batches, round by round.
+fn batches(tests: &[TestProgress], rounds: &VecDeque<Range<usize>>) -> VecDeque<Batch> {
     let mut batches = VecDeque::new();
-    for (test_index, progress) in tests.iter().enumerate() {
-        let killed_runs = Arc::new(AtomicU32::new(0));
-        for (number, specs) in progress.planned.chunks(RUNS_PER_BATCH).enumerate() {
-            batches.push_back(Batch {
-                test: progress.test.clone(),
-                test_index,
-                first_run: number * RUNS_PER_BATCH,
-                specs: specs.to_vec(),
-                killed_runs: Arc::clone(&killed_runs),
-            });
+    for round in rounds {
+        for (test_index, progress) in tests.iter().enumerate() {
+            let specs: Vec<RunSpec> =
+                progress.planned.iter().take(round.end).skip(round.start).copied().collect();
+            if !specs.is_empty() {
+                batches.push_back(Batch {
+                    test: progress.test.clone(),
+                    test_index,
+                    first_run: round.start,
+                    specs,
+                    killed_runs: Arc::clone(&progress.killed_runs),
+                });
+            }
         }
     }
     batches
