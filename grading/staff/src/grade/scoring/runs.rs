@@ -18,6 +18,7 @@ use lab::binaries::Test;
 use labrt::Mutex;
 use labrt::channel::{self, Receiver, Sender};
 
+use super::grade_file::MEMORY_TEST;
 use super::points::Scored;
 use super::sandbox::{Limits, Sandbox};
 use super::session::{self, Graded, RunSpec, SessionOutput};
@@ -126,6 +127,11 @@ impl Grader {
                 let seed = key.seed(&test.package, test.name(), number);
                 specs.push(RunSpec { seed, public: false, twice: false });
             }
+        }
+
+        if test.name() == MEMORY_TEST {
+            specs.truncate(1);
+            return specs;
         }
 
         for (index, spec) in (0..).zip(&mut specs) {

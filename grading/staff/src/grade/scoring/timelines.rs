@@ -12,6 +12,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use lab::binaries::Test;
 
+use super::grade_file::MEMORY_TEST;
 use super::sandbox::Limits;
 use super::session::{self, RunSpec};
 use super::stage::Stage;
@@ -25,7 +26,8 @@ impl Grader {
     /// Replays the first failing run of each test to draw its timeline for the student. A run with
     /// a public seed is preferred, and a secret seed is removed from the page.
     pub fn draw_timelines(&self, stage: &Stage, report: &mut Report, folder: &Path) -> Result<()> {
-        for scored in &report.tests {
+        // The timeline of the memory test would show thousands of calls, and not the memory.
+        for scored in report.tests.iter().filter(|scored| scored.test != MEMORY_TEST) {
             let failed = || scored.runs.iter().filter(|run| !run.is_pass());
             let run = failed().find(|run| run.spec.public).or_else(|| failed().next());
             let test = stage.tests.iter().find(|test| test.name() == scored.test);
