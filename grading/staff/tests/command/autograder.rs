@@ -5,6 +5,11 @@
 //! In the term file of a [`Course`], the deadline is the end of 15 January 2040, and students have
 //! 3 late days.
 
+use std::process::Output;
+use std::time::Duration;
+
+use runner::{TestOptions, lab_test};
+
 use crate::course::{Course, SERVER};
 use crate::environment::isolated;
 use crate::text;
@@ -35,11 +40,15 @@ exec '{GRADER}' "${{words[@]}}" --read-only
     course.write_script("source/labs/target/debug/staff", &wrapper);
 }
 
-/// Runs the script, and returns the results that Gradescope would show.
-fn run_autograder(course: &Course) -> String {
+fn run_script(course: &Course) -> Output {
     let mut script = isolated(&format!("{CRATE_ROOT}/../../grading/gradescope/run_autograder"));
     script.env("AUTOGRADER", course.path("")).env("TMPDIR", course.path(""));
-    let output = script.output().unwrap();
+    script.output().unwrap()
+}
+
+/// Runs the script, and returns the results that Gradescope would show.
+fn run_autograder(course: &Course) -> String {
+    let output = run_script(course);
     assert!(output.status.success(), "{}", text(&output));
     course.read("results/results.json")
 }
@@ -65,4 +74,74 @@ fn the_autograder_of_gradescope_knows_the_time() {
     course.write_term("extensions = { 'ada@x' = 1 }");
     course.write("source/term.toml", course.read("term.toml"));
     assert!(run_autograder(&course).contains("5 days late, 2 more than the 3 late days"));
+}
+
+/// Correct lab tests that take real time, for the grader to run.
+mod slow {
+    use super::*;
+
+    #[expect(clippy::disallowed_methods, reason = "the grader must be stopped among these runs")]
+    fn pass_slowly() {
+        std::thread::sleep(Duration::from_millis(20));
+    }
+
+    #[test]
+    fn first() {
+        lab_test!(TestOptions::default(), pass_slowly);
+    }
+
+    #[test]
+    fn second() {
+        lab_test!(TestOptions::default(), pass_slowly);
+    }
+}
+
+/// Installs a grader of the tests in [`slow`], whose time runs out as soon as it has
+/// written a score. It then exits as `timeout` does.
+fn install_grader_without_time(course: &Course) {
+    let grade_file = "title = 'x'\npublic = 1000\nsecret = 0\n\
+                      [[item]]\ntests = 'autograder::slow::'\npoints = 100\n";
+    course.write("source/grade.toml", grade_file);
+
+    let this = std::env::current_exe().unwrap();
+    let wrapper = format!(
+        r#"#!/bin/bash
+points=$PWD/../grade.toml out=${{!#}}
+cd '{CRATE_ROOT}'
+'{GRADER}' grade --points "$points" --binary '{}' --sandbox none --jobs 1 --out "$out" &
+until grep -qs 'runs passed' "$out"/binary/runs/1/results.json; do
+    kill -0 $! || exit 2
+    sleep 0.05
+done
+kill $!
+wait
+exit 124
+"#,
+        this.display()
+    );
+    course.write_script("source/labs/target/debug/staff", &wrapper);
+}
+
+#[test]
+fn a_lack_of_time_costs_no_points() {
+    let course = Course::new();
+    install_grader_without_time(&course);
+
+    let results: serde_json::Value = serde_json::from_str(&run_autograder(&course)).unwrap();
+    assert_eq!(results["score"], 100.0, "{results:#}");
+    assert!(results["output"].as_str().unwrap().contains("from fewer seeds"), "{results:#}");
+}
+
+#[test]
+fn there_is_no_score_until_every_test_has_run() {
+    let course = Course::new();
+    course.write(&format!("submission/{SERVER}"), "work");
+    install_read_only_grader(&course);
+    // The time runs out after the submission has been read.
+    let grader = "source/labs/target/debug/staff";
+    course.write_script(grader, &(course.read(grader).replace("exec ", "") + "exit 124\n"));
+
+    let output = run_script(&course);
+    assert!(!output.status.success() && text(&output).contains("Not graded"), "{}", text(&output));
+    assert!(!course.path("results/results.json").exists());
 }
