@@ -5,7 +5,8 @@
 //!
 //! A key is registered in two steps: [`Watched::begin`] before the read, and
 //! [`Watched::record_revision`] after it. If the read fails, the second step is missing, and EXEC
-//! is aborted rather than executed without its condition.
+//! is aborted rather than executed without its condition. A WATCH that does not even begin has the
+//! same effect, through [`Watched::refuse`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,6 +30,8 @@ struct State {
     unread: BTreeSet<Bytes>,
     /// The memory that both use, in bytes.
     bytes: usize,
+    /// A WATCH was refused before its keys were registered.
+    is_refused: bool,
 }
 
 impl Watched {
@@ -40,6 +43,12 @@ impl Watched {
     /// The memory that all watched keys use.
     pub(super) fn bytes(&self) -> usize {
         self.state.lock().bytes
+    }
+
+    /// Whether a WATCH, successful or not, concerns the next EXEC.
+    pub(super) fn is_pending(&self) -> bool {
+        let state = self.state.lock();
+        state.bytes > 0 || state.is_refused
     }
 
     /// The memory that would be used with these keys too.
@@ -59,6 +68,11 @@ impl Watched {
         }
     }
 
+    /// Records that a WATCH was answered with an error instead of beginning.
+    pub(super) fn refuse(&self) {
+        self.state.lock().is_refused = true;
+    }
+
     /// Records the revision that WATCH has read for a key, which is 0 if the key is absent.
     pub(super) fn record_revision(&self, key: Bytes, revision: u64) {
         let state = &mut *self.state.lock();
@@ -72,7 +86,7 @@ impl Watched {
 
     /// Stops watching the keys, and returns their comparisons. `None` if a WATCH has failed.
     pub(super) fn take(&self) -> Option<Vec<Compare>> {
-        let State { compares, unread, .. } = std::mem::take(&mut *self.state.lock());
-        unread.is_empty().then_some(compares)
+        let State { compares, unread, is_refused, .. } = std::mem::take(&mut *self.state.lock());
+        if unread.is_empty() && !is_refused { Some(compares) } else { None }
     }
 }

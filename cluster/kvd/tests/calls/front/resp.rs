@@ -321,6 +321,31 @@ fn a_watched_key_stops_a_transaction() {
     );
 }
 
+/// A pipeline sends EXEC before it has seen the answer to WATCH.
+#[test]
+fn exec_is_aborted_after_every_kind_of_failed_watch() {
+    let server = Server::start(Limits { request_bytes: 100_000, ..Limits::default() });
+    let too_many_keys: String = (0..300).map(|number| format!(" {number}")).collect();
+    let too_long_key = strings(&["WATCH", "k", &"k".repeat(LONG_KEY_BYTES)]);
+
+    for start in [
+        format!("WATCH k{too_many_keys}\r\nMULTI"),
+        format!("WATCH k{too_many_keys}\r\nWATCH other\r\nMULTI"),
+        format!("{too_long_key}\r\nMULTI"),
+        "WATCH\r\nMULTI".to_owned(),
+        "MULTI\r\nWATCH k".to_owned(),
+    ] {
+        // The failure concerns only the first transaction.
+        let first = format!("{start}\r\nSET k 1\r\nEXEC");
+        let answer = server.ask(format!("{first}\r\nMULTI\r\nEXISTS k\r\nEXEC\r\nQUIT\r\n"));
+        assert!(answer.contains("-EXECABORT"), "{start:.30}: {answer}");
+        assert!(answer.ends_with("*1\r\n:0\r\n+OK\r\n"), "{start:.30}: {answer}");
+    }
+
+    let answer = server.ask("WATCH\r\nUNWATCH\r\nMULTI\r\nINCR k\r\nEXEC\r\nQUIT\r\n");
+    assert!(answer.ends_with("*1\r\n:1\r\n+OK\r\n"), "{answer}");
+}
+
 /// Watched keys and queued commands stay in the connection's memory, so the store's limits do not
 /// cover them.
 #[test]
