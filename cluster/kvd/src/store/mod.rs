@@ -38,7 +38,8 @@ pub const MAX_KEY_BYTES: usize = 64 << 10;
 pub const MAX_VALUE_BYTES: usize = 1 << 20;
 
 /// The largest number of comparisons and steps in a transaction that can change something,
-/// including both branches. Reads are limited by the size of their answer.
+/// including both branches. Reads are limited by the size of their answer, and a transaction that
+/// only deletes by the size of a request.
 pub const MAX_STEPS: usize = 128;
 
 /// The largest size of the whole store, in bytes: keys, values, and [`ENTRY_BYTES`] for each entry.
@@ -154,7 +155,7 @@ impl Store {
 /// If a key is empty or too long, a value is too long, or a write has too many steps.
 pub fn check(txn: &Txn) -> Result<(), Rejected> {
     let steps = txn.compares.len() + txn.then.len() + txn.otherwise.len();
-    if steps > MAX_STEPS && !txn.is_read() {
+    if steps > MAX_STEPS && !txn.is_read() && !txn.is_long_delete() {
         return Err(Rejected::Steps(steps as u64));
     }
 
@@ -211,6 +212,11 @@ impl StateMachine for Store {
 
     /// Makes the log record the definitions of `Txn` and `Store`, which rolling upgrades need.
     const ANNOUNCES: bool = true;
+
+    /// Version 1 exempts deletions from [`MAX_STEPS`]. `do_op` needs no branch for version 0,
+    /// because every leader has applied [`check`] before it appended a transaction. So a log has no
+    /// long deletion from before version 1 became active, and replays alike in every build.
+    const VERSION: u32 = 1;
 
     fn do_op(&mut self, txn: Txn) -> Self::Reply {
         self.execute(txn)

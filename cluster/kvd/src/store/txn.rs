@@ -8,7 +8,7 @@ use std::ops::RangeBounds;
 
 use serde::{Deserialize, Serialize};
 
-use super::Bytes;
+use super::{Bytes, MAX_STEPS};
 
 // ---- Requests ----
 
@@ -32,6 +32,14 @@ impl Txn {
     /// Whether the transaction only reads, so that it needs no log entry.
     pub fn is_read(&self) -> bool {
         self.then.iter().chain(&self.otherwise).all(|op| matches!(op, Op::Range(_)))
+    }
+
+    /// Whether it only deletes, unconditionally, and has more than [`MAX_STEPS`] steps.
+    pub(crate) fn is_long_delete(&self) -> bool {
+        self.then.len() > MAX_STEPS
+            && self.compares.is_empty()
+            && self.otherwise.is_empty()
+            && self.then.iter().all(|op| matches!(op, Op::Delete(_)))
     }
 
     /// The size of the values that it may write.
@@ -236,7 +244,7 @@ pub enum Rejected {
     Key(u64),
     #[error("a value would have {0} bytes, more than {max}", max = super::MAX_VALUE_BYTES)]
     Value(u64),
-    #[error("{0} comparisons and steps: at most {max} are allowed", max = super::MAX_STEPS)]
+    #[error("{0} comparisons and steps: at most {max} are allowed", max = MAX_STEPS)]
     Steps(u64),
     #[error("the store is full: it would have {0} bytes, delete something first")]
     Full(u64),

@@ -431,12 +431,31 @@ fn each_page_of_a_scan_can_be_deleted() {
     }
 }
 
-/// A key that is too long must not abort a long DEL halfway.
+/// Each transaction that changes something raises the revision by one.
 #[test]
-fn a_long_deletion_is_refused_before_its_first_part() {
+fn a_long_deletion_is_one_transaction() {
     let server = Server::start(Limits::default());
     let stream = &mut server.connect();
-    // A transaction has at most 128 steps, so the invalid key is in the second part.
+    let revision = || server.service.router.rsm().with_machine(|store| store.revision());
+    let keys: String = (0..1000).map(|number| format!(" key:{number}")).collect();
+
+    for command in ["DEL", "UNLINK"] {
+        fill(stream, 1000);
+        let revision_before = revision();
+        exchange(stream, &format!("{command} '' none key:0{keys}"), ":1000");
+        assert_eq!(revision(), revision_before + 1);
+    }
+
+    // Other writes remain limited.
+    let error = "-ERR 500 comparisons and steps: at most 128 are allowed";
+    exchange(stream, &format!("MSET{keys}"), error);
+}
+
+/// A key that is too long must not abort a long DEL halfway.
+#[test]
+fn a_long_deletion_with_an_invalid_key_deletes_nothing() {
+    let server = Server::start(Limits::default());
+    let stream = &mut server.connect();
     fill(stream, 200);
 
     let keys: Vec<String> = (0..200).map(|n| format!("key:{n}")).collect();
