@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use super::command_table::arity_error;
-use super::glob;
+use super::glob::Pattern;
 use super::watch::Watched;
 use super::writer::Writer;
 use crate::front::cursors::Cursors;
@@ -47,9 +47,9 @@ pub(super) enum AnswerFormat {
     /// `string`, or `none` if the key is absent.
     Type,
     /// The keys that match a pattern.
-    Keys(Vec<u8>),
+    Keys(Pattern),
     /// A cursor, and the keys of this page that match the pattern.
-    Scan { pattern: Vec<u8>, cursors: Arc<Cursors> },
+    Scan { pattern: Pattern, cursors: Arc<Cursors> },
     /// `OK`, after the revisions of the keys have been recorded in `watched`.
     Watch { keys: Vec<Bytes>, watched: Watched },
 }
@@ -84,9 +84,10 @@ pub(super) fn translate(
             (vec![Op::Range(keys)], AnswerFormat::Number)
         }
         "KEYS" => {
-            let keys = Keys::prefix(&glob::prefix(args[0]));
+            let pattern = Pattern::new(args[0])?;
+            let keys = Keys::prefix(pattern.prefix());
             let range = Range { keys_only: true, ..Range::all(keys) };
-            (vec![Op::Range(range)], AnswerFormat::Keys(args[0].to_vec()))
+            (vec![Op::Range(range)], AnswerFormat::Keys(pattern))
         }
         "SCAN" => return scan(args, cursors),
         "SET" => return set(args),
@@ -222,12 +223,12 @@ const DEFAULT_SCAN_COUNT: u64 = 100;
 
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
 fn scan(args: &[&[u8]], cursors: &Arc<Cursors>) -> Result<StoreCommand, String> {
-    let mut pattern = b"*".to_vec();
+    let mut pattern = Pattern::new(b"*")?;
     let mut count = DEFAULT_SCAN_COUNT;
     for option in args[1..].chunks(2) {
         let [name, value] = option else { return Err("syntax error".to_owned()) };
         match name.to_ascii_uppercase().as_slice() {
-            b"MATCH" => pattern = value.to_vec(),
+            b"MATCH" => pattern = Pattern::new(value)?,
             b"COUNT" => match parse_integer(value) {
                 Some(requested @ 1..) => count = requested as u64,
                 Some(_) => return Err("syntax error".to_owned()),
@@ -246,8 +247,8 @@ fn scan(args: &[&[u8]], cursors: &Arc<Cursors>) -> Result<StoreCommand, String> 
 }
 
 /// The keys that may match `pattern`, from the position of `cursor` on.
-fn keys_to_scan(pattern: &[u8], cursor: &[u8], cursors: &Cursors) -> Result<Keys, String> {
-    let candidates = Keys::prefix(&glob::prefix(pattern));
+fn keys_to_scan(pattern: &Pattern, cursor: &[u8], cursors: &Cursors) -> Result<Keys, String> {
+    let candidates = Keys::prefix(pattern.prefix());
     let cursor = std::str::from_utf8(cursor).ok().and_then(|digits| digits.parse().ok());
     let cursor: u64 = cursor.ok_or("invalid cursor")?;
     if cursor == 0 {

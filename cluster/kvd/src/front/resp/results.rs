@@ -4,7 +4,7 @@
 //! transaction has one result for each of its steps, such as one for each key of an MGET.
 
 use super::commands::AnswerFormat;
-use super::glob;
+use super::glob::Pattern;
 use super::writer::Writer;
 use crate::front::cursors::Cursors;
 use crate::store::{Entry, Found, OpResult};
@@ -98,7 +98,7 @@ fn first_range(results: Vec<OpResult>) -> Found {
 }
 
 /// Writes the answer to SCAN: the next cursor, or 0 at the end, and the matching keys.
-fn write_scan_page(output: &mut Writer, page: &Found, pattern: &[u8], cursors: &Cursors) {
+fn write_scan_page(output: &mut Writer, page: &Found, pattern: &Pattern, cursors: &Cursors) {
     let mut cursor = 0;
     if page.more {
         let Some((last, _)) = page.entries.last() else {
@@ -116,9 +116,10 @@ fn write_scan_page(output: &mut Writer, page: &Found, pattern: &[u8], cursors: &
 }
 
 /// Writes a list of the keys in `range` that match the pattern.
-fn write_keys(output: &mut Writer, range: &Found, pattern: &[u8]) {
+fn write_keys(output: &mut Writer, range: &Found, pattern: &Pattern) {
+    let matcher = pattern.matcher();
     let keys = range.entries.iter().map(|(key, _)| key.as_slice());
-    let matching: Vec<&[u8]> = keys.filter(|key| glob::matches(pattern, key)).collect();
+    let matching: Vec<&[u8]> = keys.filter(|key| matcher.matches(key)).collect();
     output.list(matching.len());
     for key in matching {
         output.bulk(key);

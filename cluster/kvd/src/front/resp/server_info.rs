@@ -3,8 +3,10 @@
 //!
 //! kvd presents itself as a Redis Cluster with one shard, whose master is the leader.
 
+use std::collections::BTreeSet;
+
 use super::command_table::arity_error;
-use super::glob;
+use super::glob::Pattern;
 use super::writer::Writer;
 use crate::front::protocol::Context;
 use crate::router::{Leader, Summary};
@@ -133,6 +135,9 @@ fn replication_section(service: &Service) -> String {
     format!("{role}leader:{leader}\nterm:{}\n", service.term())
 }
 
+/// The most bytes in all patterns of one CONFIG GET.
+const MAX_CONFIG_BYTES: usize = 1024;
+
 /// Answers CONFIG GET with the settings of Redis that describe kvd.
 pub(super) fn config(
     output: &mut Writer,
@@ -141,6 +146,13 @@ pub(super) fn config(
 ) -> Result<(), String> {
     if patterns.is_empty() {
         return Err(arity_error("config|get"));
+    }
+    // This runs on the event loop, so the patterns share one limit.
+    let bytes: usize = patterns.iter().map(|pattern| pattern.len().max(1)).sum();
+    if bytes > MAX_CONFIG_BYTES {
+        return Err(format!(
+            "the patterns have {bytes} bytes, more than {MAX_CONFIG_BYTES}: use CONFIG GET *"
+        ));
     }
 
     let clients = context.limits.connections.to_string();
@@ -157,10 +169,14 @@ pub(super) fn config(
         ("timeout", "0"),
     ];
 
-    let patterns: Vec<Vec<u8>> =
-        patterns.iter().map(|pattern| pattern.to_ascii_lowercase()).collect();
-    settings
-        .retain(|(name, _)| patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes())));
+    let mut matching = BTreeSet::new();
+    for pattern in patterns {
+        let pattern = Pattern::new(&pattern.to_ascii_lowercase())?;
+        let matcher = pattern.matcher();
+        let names = settings.iter().map(|(name, _)| *name);
+        matching.extend(names.filter(|name| matcher.matches(name.as_bytes())));
+    }
+    settings.retain(|(name, _)| matching.contains(name));
     output.map(settings.len());
     for (name, value) in settings {
         output.text_field(name, value);

@@ -412,6 +412,27 @@ fn a_scan_is_complete() {
     assert!(server.ask("SCAN 77\r\nQUIT\r\n").contains("begin again with 0"));
 }
 
+/// Matching takes time on a thread that other clients need too.
+#[test]
+fn long_patterns_are_refused() {
+    let server = Server::start(Limits::default());
+    let stream = &mut server.connect();
+    let key = "a".repeat(60_000);
+    exchange(stream, &format!("SET {key} v"), "+OK");
+
+    let longest = format!("*{}", "a".repeat(254));
+    exchange(stream, &format!("KEYS {longest}"), &strings(&[&key]));
+    exchange(stream, &format!("KEYS {key}*"), &strings(&[&key]));
+
+    let error = "-ERR the pattern has 256 bytes from its first special character on, more than \
+                 255: use a shorter one, and filter the keys in the client";
+    for command in ["KEYS", "SCAN 0 MATCH", "CONFIG GET"] {
+        exchange(stream, &format!("{command} {longest}b"), error);
+    }
+    let error = "-ERR the patterns have 1025 bytes, more than 1024: use CONFIG GET *";
+    exchange(stream, &format!("CONFIG GET{}", " *".repeat(1025)), error);
+}
+
 /// Many libraries implement `clear` by deleting each page of a SCAN.
 #[test]
 fn each_page_of_a_scan_can_be_deleted() {
