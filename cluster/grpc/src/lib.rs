@@ -27,7 +27,7 @@ mod size;
 
 pub use backend::{Backend, Then};
 pub use budget::{Budget, Share};
-pub use gateway::{call_json, call_json_within};
+pub use gateway::call_json;
 pub use json::Json;
 pub use limits::Limits;
 pub use routes::{Request, Response};

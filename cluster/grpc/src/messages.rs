@@ -135,6 +135,8 @@ messages! {
         pub raft_term: u64 = (uint64, tag = 6) => "raftTerm",
         pub raft_applied_index: u64 = (uint64, tag = 7) => "raftAppliedIndex",
         pub db_size_in_use: i64 = (int64, tag = 9) => "dbSizeInUse",
+        /// The server receives the log without voting.
+        pub is_learner: bool = (bool, tag = 10) => "isLearner",
     }
 
     /// Asks for the members of the cluster.
@@ -253,14 +255,6 @@ oneofs! {
     }
 }
 
-/// A further field of [`StatusResponse`], which the server appends to it. It is separate because a
-/// new field in that struct would break the backends that construct it.
-#[derive(prost::Message)]
-pub(crate) struct Learner {
-    #[prost(bool, tag = 10)]
-    pub(crate) is_learner: bool,
-}
-
 /// The fields of etcd's `WatchResponse` with which a server refuses a watch.
 #[derive(prost::Message)]
 pub(crate) struct WatchRefusal {
@@ -311,6 +305,13 @@ mod tests {
         let put = PutRequest { key: b"foo".into(), value: b"bar".into(), ..Default::default() };
         assert_eq!(put.encode_to_vec(), b"\x0a\x03foo\x12\x03bar");
         assert_eq!(PutRequest::decode(&b"\x0a\x03foo\x12\x03bar"[..]), Ok(put));
+    }
+
+    #[test]
+    fn the_status_of_a_learner_has_etcds_field() {
+        let status = StatusResponse { is_learner: true, ..Default::default() };
+        assert_eq!(status.encode_to_vec(), [10 << 3, 1]);
+        assert_eq!(status.to_json(), serde_json::json!({ "isLearner": true }));
     }
 
     /// The names and forms of protobuf's JSON, in both directions.

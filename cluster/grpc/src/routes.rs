@@ -21,7 +21,6 @@ use crate::{Backend, unsupported};
 // The paths of calls that are treated specially.
 pub(crate) const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
 const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
-pub(crate) const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 pub(crate) const TXN: &str = "/etcdserverpb.KV/Txn";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 

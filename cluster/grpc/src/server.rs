@@ -58,19 +58,11 @@ pub struct Server<B> {
 }
 
 impl<B: Backend> Server<B> {
-    /// Starts a server for at most `limit` connections.
-    ///
-    /// # Errors
-    /// If the thread cannot be started.
-    pub fn start(backend: B, limit: usize) -> io::Result<Server<B>> {
-        Server::start_within(backend, Limits::new(limit))
-    }
-
     /// Starts a server with these limits.
     ///
     /// # Errors
     /// If the thread cannot be started.
-    pub fn start_within(backend: B, limits: Limits) -> io::Result<Server<B>> {
+    pub fn start(backend: B, limits: Limits) -> io::Result<Server<B>> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel::<Infallible>();

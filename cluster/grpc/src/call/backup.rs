@@ -54,7 +54,7 @@ impl<B: Backend> Connection<B> {
             // Until it ends, the thread counts towards the limit of backups and as an open call.
             let _guards = (permit, OpenCall::new(&sender.progress));
             let is_awaited = || !sender.parts.is_closed();
-            backend.back_up_while(&is_awaited, &mut |part| sender.send(part));
+            backend.back_up(&is_awaited, &mut |part| sender.send(part));
         };
 
         match std::thread::Builder::new().name("grpc-backup".to_owned()).spawn(produce) {

@@ -75,14 +75,14 @@ fn message_length(prefix: [u8; PREFIX_BYTES], max_bytes: usize) -> Result<usize,
     Ok(length)
 }
 
-/// Encodes the length prefix, followed by one message that has the fields of both arguments.
-pub(super) fn encode_message(message: &impl Message, extra_fields: &impl Message) -> Vec<u8> {
-    let length = message.encoded_len() + extra_fields.encoded_len();
+/// Encodes the length prefix, followed by the message.
+pub(super) fn encode_message(message: &impl Message) -> Vec<u8> {
+    let length = message.encoded_len();
     let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
     bytes.push(0); // not compressed
     bytes.extend_from_slice(&(length as u32).to_be_bytes());
     // Encoding into a Vec cannot fail.
-    let _ = message.encode(&mut bytes).and_then(|()| extra_fields.encode(&mut bytes));
+    let _ = message.encode(&mut bytes);
     bytes
 }
 

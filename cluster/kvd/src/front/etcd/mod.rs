@@ -16,7 +16,7 @@ use grpc::messages::{
     AuthenticateRequest, AuthenticateResponse, RequestKind, ResponseHeader, SnapshotResponse,
     StatusResponse,
 };
-use grpc::{Budget, Request, Response, Share, Status};
+use grpc::{Request, Response, Share, Status};
 
 use super::reading::{ANSWER_COPIES, PendingRead, ReadFailure};
 use crate::router::{Deadline, Failure, Outcome, Summary};
@@ -66,11 +66,7 @@ impl EtcdBackend {
 }
 
 impl grpc::Backend for EtcdBackend {
-    fn call(&self, request: Request, then: grpc::Then) {
-        self.call_within(request, &Budget::new(usize::MAX).share(), then);
-    }
-
-    fn call_within(&self, request: Request, share: &Share, then: grpc::Then) {
+    fn call(&self, request: Request, share: &Share, then: grpc::Then) {
         let service = &self.service;
         if self.transport == Transport::Grpc {
             service.stats.grpc.add(1);
@@ -93,16 +89,7 @@ impl grpc::Backend for EtcdBackend {
         }
     }
 
-    fn is_learner(&self) -> bool {
-        let members = self.service.members();
-        members.iter().any(|member| member.id == self.service.id && member.is_learner)
-    }
-
-    fn back_up(&self, send: &mut dyn FnMut(Result<SnapshotResponse, Status>) -> bool) {
-        self.back_up_while(&|| true, send);
-    }
-
-    fn back_up_while(
+    fn back_up(
         &self,
         is_awaited: &dyn Fn() -> bool,
         send: &mut dyn FnMut(Result<SnapshotResponse, Status>) -> bool,
@@ -238,6 +225,8 @@ fn status(service: &Service) -> StatusResponse {
     let commit = rsm.raft().inspect(|node| node.commit());
     let Summary { bytes, revision, .. } = service.router.summary();
     let header = header(service, revision);
+    let is_learner =
+        service.members().iter().any(|member| member.id == service.id && member.is_learner);
     StatusResponse {
         version: VERSION.to_owned(),
         db_size: bytes as i64,
@@ -246,6 +235,7 @@ fn status(service: &Service) -> StatusResponse {
         raft_term: header.raft_term,
         raft_applied_index: applied.get(),
         db_size_in_use: bytes as i64,
+        is_learner,
         header: Some(header),
     }
 }
