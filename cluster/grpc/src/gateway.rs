@@ -7,7 +7,7 @@ use tonic::Status;
 
 use crate::json::{self, Json};
 use crate::routes::{into_request, read_json};
-use crate::{Backend, Request, Response, Share, size};
+use crate::{Backend, Request, Response, Role, Share, size};
 
 /// The initial size of the buffer for an answer in JSON, which is enough for a small one.
 const JSON_BUFFER_BYTES: usize = 256;
@@ -16,9 +16,11 @@ const JSON_BUFFER_BYTES: usize = 256;
 pub(crate) type WriteJson = fn(Response) -> Result<Vec<u8>, Status>;
 
 /// Executes the call with this path of etcd's JSON gateway, such as `/v3/kv/range`. The caller has
-/// authenticated the client. The call's memory is charged to `share`, and its answer is JSON text.
+/// found out the client's `role`. The call's memory is charged to `share`, and its answer is JSON
+/// text.
 pub fn call_json(
     backend: &impl Backend,
+    role: Role,
     path: &str,
     body: &[u8],
     share: &Share,
@@ -28,6 +30,9 @@ pub fn call_json(
         Ok(call) => call,
         Err(problem) => return on_result(Err(problem)),
     };
+    if let Err(refusal) = role.authorise(&request) {
+        return on_result(Err(refusal));
+    }
 
     backend.call(request, share, Box::new(move |answer| on_result(answer.and_then(write))));
 }

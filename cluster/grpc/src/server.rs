@@ -22,11 +22,11 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio_rustls::TlsAcceptor;
 
-use crate::Backend;
 use crate::call::Connection;
 use crate::limits::Limits;
 use crate::progress::Progress;
 use crate::routes::route;
+use crate::{Backend, Role};
 
 /// A TLS handshake may take this long.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -95,7 +95,7 @@ impl<B: Backend> Server<B> {
         let connection = Connection {
             backend: Arc::clone(&self.backend),
             limits: self.limits.clone(),
-            is_trusted: true, // with TLS, the handshake decides
+            role: Role::Operator, // with TLS, the handshake decides
             progress: Arc::new(Progress::new(&self.calls)),
             backups: Arc::clone(&self.backups),
         };
@@ -138,8 +138,9 @@ async fn serve_connection<B: Backend>(
     let handshake = TlsAcceptor::from(tls).accept(stream);
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await??;
     let (_, session) = stream.get_ref();
-    let is_trusted = session.peer_certificates().is_some();
-    serve_http2(stream, Connection { is_trusted, ..connection }, shutdown).await
+    let is_certified = session.peer_certificates().is_some();
+    let role = if is_certified { Role::Operator } else { Role::Application };
+    serve_http2(stream, Connection { role, ..connection }, shutdown).await
 }
 
 /// Serves calls until the connection closes, or its client stops reading the answers.

@@ -29,7 +29,8 @@ type Part = Result<SnapshotResponse, Status>;
 impl<B: Backend> Connection<B> {
     /// Authenticates the client, and streams a backup to it.
     pub(crate) async fn back_up(&self, request: http::Request<Incoming>) -> http::Response<Body> {
-        if let Err(refused) = self.authenticate(request.headers()) {
+        let authenticated = self.authenticate(request.headers());
+        if let Err(refused) = authenticated.and_then(|()| self.role.require_operator("a backup")) {
             return refused.into_http();
         }
         let codec = ProstCodec::<SnapshotResponse, SnapshotRequest>::default();

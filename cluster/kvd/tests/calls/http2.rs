@@ -38,7 +38,7 @@ struct Frame {
     kind: u8,
     ends_stream: bool,
     stream: u32,
-    length: usize,
+    content: Vec<u8>,
 }
 
 /// What the first frame of an answer announces.
@@ -97,16 +97,32 @@ pub fn call(method: &str, message: &[u8], stream: u32) -> Vec<u8> {
     [headers, frame(DATA, END_STREAM, stream, message)].concat()
 }
 
+/// The first bytes of a connection that makes one call with an empty message, and maybe a token.
+pub fn call_with_token(method: &str, token: Option<&str>) -> Vec<u8> {
+    let mut headers = encode_headers(method);
+    if let Some(token) = token {
+        headers.extend(encode_header("token", token));
+    }
+
+    let mut bytes = calls(method, &[], 0);
+    bytes.extend(frame(HEADERS, END_HEADERS, 1, &headers));
+    bytes.extend(frame(DATA, END_STREAM, 1, &with_prefix(&[])));
+    bytes
+}
+
 /// The headers that select a method of etcd's API, without any compression.
 fn encode_headers(method: &str) -> Vec<u8> {
     let mut head = Vec::new();
     let path = format!("/etcdserverpb.{method}");
     for (name, value) in [(":method", "POST"), (":scheme", "http"), (":path", &path)] {
-        // In HPACK, a zero introduces a literal name and value, each preceded by its length.
-        head.extend([&[0, name.len() as u8], name.as_bytes()].concat());
-        head.extend([&[value.len() as u8], value.as_bytes()].concat());
+        head.extend(encode_header(name, value));
     }
     head
+}
+
+/// In HPACK, a zero introduces a literal name and value, each preceded by its length.
+fn encode_header(name: &str, value: &str) -> Vec<u8> {
+    [&[0, name.len() as u8], name.as_bytes(), &[value.len() as u8], value.as_bytes()].concat()
 }
 
 /// Lets the server send so many more bytes on the connection, and for each of the first calls.
@@ -117,16 +133,17 @@ pub fn open_windows(bytes: u32, calls: u32) -> Vec<u8> {
 
 // ---- Reading answers ----
 
-/// The frames that arrive until the connection closes. Their content is discarded.
+/// The frames that arrive until the connection closes.
 fn frames(mut connection: impl Read) -> impl Iterator<Item = Frame> {
     std::iter::from_fn(move || {
         let mut head = [0; 9];
         connection.read_exact(&mut head).ok()?;
         let [high, middle, low, kind, flags, stream @ ..] = head;
         let length = u32::from_be_bytes([0, high, middle, low]) as usize;
-        connection.read_exact(&mut vec![0; length]).ok()?;
+        let mut content = vec![0; length];
+        connection.read_exact(&mut content).ok()?;
         let ends_stream = flags & END_STREAM != 0;
-        Some(Frame { kind, ends_stream, stream: u32::from_be_bytes(stream), length })
+        Some(Frame { kind, ends_stream, stream: u32::from_be_bytes(stream), content })
     })
 }
 
@@ -154,7 +171,7 @@ pub fn read_sizes(connection: impl Read, count: usize) -> Vec<usize> {
     while ended.len() < count {
         let frame = frames.next().expect("the connection stays open");
         match frame.kind {
-            DATA => *bytes_by_stream.entry(frame.stream).or_default() += frame.length,
+            DATA => *bytes_by_stream.entry(frame.stream).or_default() += frame.content.len(),
             HEADERS if frame.ends_stream => {
                 ended.push(bytes_by_stream.remove(&frame.stream).unwrap_or(0))
             }
@@ -162,4 +179,23 @@ pub fn read_sizes(connection: impl Read, count: usize) -> Vec<usize> {
         }
     }
     ended
+}
+
+/// Reads the answer to a connection's first call, and returns its status code.
+pub fn read_code(connection: impl Read) -> grpc::Code {
+    // In HPACK's Huffman code: the name `grpc-status`, and the values that the tests meet.
+    const NAME: &[u8] = &[0x9a, 0xca, 0xc8, 0xb2, 0x12, 0x34, 0xda, 0x8f];
+    const CODES: [(u8, grpc::Code); 4] = [
+        (0x07, grpc::Code::Ok),
+        (0x67, grpc::Code::InvalidArgument),
+        (0x6f, grpc::Code::NotFound),
+        (0x77, grpc::Code::PermissionDenied),
+    ];
+
+    let last = frames(connection).find(|frame| frame.kind == HEADERS && frame.ends_stream);
+    let headers = last.expect("the connection stays open").content;
+    let position = headers.windows(NAME.len()).position(|name| name == NAME).expect("a status");
+    // The length of the value comes between the name and the value.
+    let value = headers[position + NAME.len() + 1];
+    CODES.iter().find(|(known, _)| *known == value).map_or(grpc::Code::Unknown, |(_, code)| *code)
 }

@@ -20,3 +20,4 @@ mod operating;
 mod reference;
 mod servers;
 mod strace;
+mod tls;

@@ -53,6 +53,7 @@ pub(super) fn error_response(problem: &Status, framing: Framing) -> Output {
     let status = match problem.code() {
         Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => "400 Bad Request",
         Code::Unauthenticated => "401 Unauthorized",
+        Code::PermissionDenied => "403 Forbidden",
         Code::NotFound => "404 Not Found",
         Code::ResourceExhausted => "429 Too Many Requests",
         Code::Unimplemented => "501 Not Implemented",

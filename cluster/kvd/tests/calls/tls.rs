@@ -1,0 +1,107 @@
+//! A server with TLS and a token: what each kind of client may do, and how connections end.
+
+use std::io::{self, Read as _, Write as _};
+use std::net::TcpStream;
+use std::sync::Arc;
+
+use daemon::certs;
+use kvd::client::{Client, Credentials, Error, base64};
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use serde_json::{Value, json};
+
+use crate::http2;
+use crate::servers::{Servers, TIMEOUT, wait_for};
+
+const TOKEN: &str = "a-token-for-the-applications";
+
+type TlsStream = StreamOwned<ClientConnection, TcpStream>;
+
+/// A cluster of one server, and both ways to authenticate there.
+struct Secured {
+    servers: Servers,
+    certificate: Credentials,
+    token: Credentials,
+}
+
+impl Secured {
+    fn start() -> Secured {
+        let servers = Servers::start_with(1, |rig| {
+            let members = rig.members(1..=1).parse().unwrap();
+            certs::create(&rig.folder.join("certs"), &members, 1).unwrap();
+            std::fs::write(rig.folder.join("token"), TOKEN).unwrap();
+            ["--tls", "certs", "--token-file", "token"].map(str::to_owned).to_vec()
+        });
+        let certs = servers.rig.folder.join("certs");
+        let certificate = Credentials::load(&certs, None).unwrap();
+        let token = Credentials::load(&certs, Some(&servers.rig.folder.join("token"))).unwrap();
+
+        let server = Secured { servers, certificate, token };
+        let put = json!({ "key": base64("k"), "value": base64("v") });
+        wait_for("a leader", || server.call(&server.token, "/v3/kv/put", &put).ok());
+        server
+    }
+
+    fn call(&self, credentials: &Credentials, path: &str, body: &Value) -> Result<Value, Error> {
+        let client = Client::new(self.servers.addresses.clone(), TIMEOUT);
+        client.with_credentials(Some(credentials.clone())).call(path, body)
+    }
+
+    fn connect(&self, config: Arc<ClientConfig>) -> TlsStream {
+        let tcp = TcpStream::connect(&self.servers.addresses[0]).unwrap();
+        tcp.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let name = ServerName::from(tcp.peer_addr().unwrap().ip());
+        StreamOwned::new(ClientConnection::new(config, name).unwrap(), tcp)
+    }
+
+    /// Makes a gRPC call with an empty message, and returns its status code.
+    fn grpc_code(&self, credentials: &Credentials, method: &str) -> grpc::Code {
+        let mut config = ClientConfig::clone(&credentials.tls);
+        config.alpn_protocols = vec![grpc::PROTOCOL.to_vec()];
+        let mut stream = self.connect(Arc::new(config));
+        stream.write_all(&http2::call_with_token(method, credentials.token.as_deref())).unwrap();
+        http2::read_code(stream)
+    }
+}
+
+// ---- Permissions ----
+
+/// The changes name no existing member or address, so they fail even if they are permitted.
+#[test]
+fn the_token_changes_no_members_over_http() {
+    let server = Secured::start();
+    for version in ["v3", "v3beta"] {
+        for change in ["add", "remove", "update", "promote"] {
+            let path = format!("/{version}/cluster/member/{change}");
+            let error = |credentials| server.call(credentials, &path, &json!({})).unwrap_err();
+
+            let refusal = error(&server.token);
+            assert!(matches!(refusal, Error::Rejected(_)), "{path}: {refusal:?}");
+            assert!(refusal.to_string().contains("the token does not permit"), "{path}: {refusal}");
+            assert!(error(&server.certificate).to_string().contains("etcdserver: "), "{path}");
+        }
+    }
+
+    for path in ["/v3/cluster/member/list", "/v3/maintenance/status", "/v3/maintenance/alarm"] {
+        server.call(&server.token, path, &json!({})).unwrap();
+    }
+}
+
+#[test]
+fn the_token_changes_no_members_and_takes_no_backup_over_grpc() {
+    let server = Secured::start();
+    for (method, code_if_permitted) in [
+        ("Cluster/MemberAdd", grpc::Code::InvalidArgument),
+        ("Cluster/MemberUpdate", grpc::Code::InvalidArgument),
+        ("Cluster/MemberRemove", grpc::Code::NotFound),
+        ("Cluster/MemberPromote", grpc::Code::NotFound),
+        ("Maintenance/Snapshot", grpc::Code::Ok),
+    ] {
+        assert_eq!(server.grpc_code(&server.token, method), grpc::Code::PermissionDenied);
+        assert_eq!(server.grpc_code(&server.certificate, method), code_if_permitted, "{method}");
+    }
+
+    for method in ["Cluster/MemberList", "Maintenance/Status", "KV/Txn"] {
+        assert_eq!(server.grpc_code(&server.token, method), grpc::Code::Ok, "{method}");
+    }
+}
