@@ -7,3 +7,4 @@ pub mod health;
 pub mod logs;
 pub(crate) mod probes;
 pub(crate) mod recording;
+pub mod web_pages;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use labrt::net::{Acceptor, Listener, Stream};
 use labrt::{channel, oneshot};
 
+use super::web_pages::{PUBLIC_HOST_REFUSAL, public_host};
 use crate::server::running::Running;
 
 /// The number of HTTP requests that are answered at the same time. Further ones wait.
@@ -28,6 +29,7 @@ const MAX_REQUEST_BYTES: usize = 16 << 10;
 const MAX_HEADERS: usize = 64;
 
 const OK: &str = "200 OK";
+const FORBIDDEN: &str = "403 Forbidden";
 const NOT_FOUND: &str = "404 Not Found";
 const UNAVAILABLE: &str = "503 Service Unavailable";
 
@@ -63,6 +65,7 @@ impl<R: Running> Monitored for Arc<R> {
 impl Probes {
     /// Starts one task that accepts connections, and [`WORKERS`] that answer them.
     pub(crate) fn start(listener: Listener) -> io::Result<Probes> {
+        let is_loopback = listener.local_addr()?.ip().is_loopback();
         let acceptor = Arc::new(Acceptor::new(listener.try_clone()?)?);
         let probes = Probes { listener, acceptor: Arc::clone(&acceptor), server: Arc::default() };
 
@@ -74,8 +77,11 @@ impl Probes {
                 }
             }
         });
-        let worker =
-            Worker { server: Arc::clone(&probes.server), readiness_checks: Arc::default() };
+        let worker = Worker {
+            server: Arc::clone(&probes.server),
+            readiness_checks: Arc::default(),
+            is_loopback,
+        };
         for _ in 0..WORKERS {
             let streams = streams.clone();
             let worker = worker.clone();
@@ -105,6 +111,8 @@ struct Worker {
     server: Arc<ServerSlot>,
     /// The requests for `/readyz` that all workers together have in progress.
     readiness_checks: Arc<AtomicUsize>,
+    /// The port is only for this machine, so its metrics are not for web pages either.
+    is_loopback: bool,
 }
 
 impl Worker {
@@ -119,6 +127,9 @@ impl Worker {
         stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
         stream.set_write_timeout(Some(REQUEST_TIMEOUT))?;
         let request = read_request(&mut stream)?;
+        if request.path == "/metrics" && request.has_public_host && self.is_loopback {
+            return respond(stream, &request, FORBIDDEN, &format!("{PUBLIC_HOST_REFUSAL}\n"));
+        }
         if request.path != "/readyz" {
             return answer(stream, &request, &self.server);
         }
@@ -147,10 +158,14 @@ fn log_failure(result: io::Result<()>) {
 }
 
 /// Answers one request, and closes the connection.
-fn answer(mut stream: Stream, request: &Request, server: &ServerSlot) -> io::Result<()> {
+fn answer(stream: Stream, request: &Request, server: &ServerSlot) -> io::Result<()> {
     let (status, body) = render_page(&request.path, server);
+    respond(stream, request, status, &body)
+}
+
+fn respond(mut stream: Stream, request: &Request, status: &str, body: &str) -> io::Result<()> {
     let length = body.len();
-    let body = if request.is_head { "" } else { &body };
+    let body = if request.is_head { "" } else { body };
     let answer = format!(
         "HTTP/1.1 {status}\r\nContent-Type: text/plain\r\nContent-Length: {length}\r\n\
          Connection: close\r\n\r\n{body}"
@@ -163,6 +178,7 @@ struct Request {
     is_head: bool,
     /// Without any query.
     path: String,
+    has_public_host: bool,
 }
 
 /// Reads up to the end of a request's headers.
@@ -176,7 +192,10 @@ fn read_request(stream: &mut Stream) -> io::Result<Request> {
         if request.parse(&input).map_err(io::Error::other)?.is_complete() {
             let target = request.path.unwrap_or_default();
             let path = target.split('?').next().unwrap_or_default().to_owned();
-            return Ok(Request { is_head: request.method == Some("HEAD"), path });
+            let has_public_host = request.headers.iter().any(|header| {
+                header.name.eq_ignore_ascii_case("host") && public_host(header.value).is_some()
+            });
+            return Ok(Request { is_head: request.method == Some("HEAD"), path, has_public_host });
         }
 
         let bytes = stream.read(&mut buffer)?;
@@ -205,5 +224,30 @@ fn render_page(path: &str, server: &ServerSlot) -> (&'static str, String) {
             (UNAVAILABLE, reason.to_owned())
         }
         _ => (NOT_FOUND, "not found: try /livez, /readyz or /metrics\n".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpStream;
+
+    use super::*;
+
+    #[test]
+    fn a_web_page_gets_no_metrics_from_a_loopback_port() {
+        let listener = Listener::bind(&[([127, 0, 0, 1], 0).into()]).unwrap();
+        let probes = Probes::start(listener).unwrap();
+
+        for (path, host, status) in [
+            ("/metrics", "page.example:9479", FORBIDDEN),
+            ("/metrics", "localhost:9479", UNAVAILABLE),
+            ("/livez", "balancer.example", OK),
+        ] {
+            let mut stream = TcpStream::connect(probes.listener().local_addr().unwrap()).unwrap();
+            let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\n\r\n");
+            stream.write_all(request.as_bytes()).unwrap();
+            let response = io::read_to_string(stream).unwrap();
+            assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{request}{response}");
+        }
     }
 }

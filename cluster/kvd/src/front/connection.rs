@@ -47,7 +47,7 @@ pub(super) struct Connection {
 
     // What the client may do.
     /// The client has connected to the monitoring port, which allows only GET over HTTP.
-    is_monitoring_only: bool,
+    pub(super) is_monitoring_only: bool,
     /// A Redis client has authenticated itself.
     knows_token: bool,
     /// This client exceeds the connection limit, so it may only make one monitoring request.

@@ -85,10 +85,16 @@ impl Front {
     pub(super) fn drive(&mut self, slot: usize) {
         let clients = self.connections.len() - self.draining_count + self.grpc.connections();
         let Some(connection) = self.connections.get_mut(slot) else { return };
+        let is_open_to_this_machine = if connection.is_monitoring_only {
+            self.is_monitoring_local
+        } else {
+            self.are_clients_local
+        };
         let context = Context {
             service: &self.service,
             clients,
             is_over_limit: connection.is_over_limit,
+            is_open_to_this_machine,
             is_stopping: self.shutdown.is_some(),
             trusted: Cell::new(false),
             limits: &self.limits,
@@ -169,6 +175,11 @@ pub(super) fn listen(poll: &Poll, listener: std::net::TcpListener) -> io::Result
     let mut listener = TcpListener::from_std(listener);
     poll.registry().register(&mut listener, LISTENERS, Interest::READABLE)?;
     Ok(listener)
+}
+
+/// Whether only this machine can connect to the listener.
+pub(super) fn is_loopback(listener: &std::net::TcpListener) -> bool {
+    listener.local_addr().is_ok_and(|address| address.ip().is_loopback())
 }
 
 /// The next pending connection, if there is one and it can be accepted now.

@@ -75,6 +75,8 @@ pub(crate) struct Context<'a> {
     pub(super) connection_id: ConnectionId,
     /// This client exceeds the connection limit, so it may only make one monitoring request.
     pub(super) is_over_limit: bool,
+    /// The port has no TLS, and nothing but its loopback address protects it.
+    pub(super) is_open_to_this_machine: bool,
     /// This connection's share of the memory budget. A request may grow it until it is answered.
     pub(super) share: Share,
 

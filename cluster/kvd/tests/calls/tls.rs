@@ -15,6 +15,9 @@ use crate::servers::{Servers, TIMEOUT, wait_for};
 
 const TOKEN: &str = "a-token-for-the-applications";
 
+/// The position of the monitoring port among the rig's addresses.
+const METRICS: usize = 2;
+
 type TlsStream = StreamOwned<ClientConnection, TcpStream>;
 
 /// A cluster of one server, and both ways to authenticate there.
@@ -30,7 +33,9 @@ impl Secured {
             let members = rig.members(1..=1).parse().unwrap();
             certs::create(&rig.folder.join("certs"), &members, 1).unwrap();
             std::fs::write(rig.folder.join("token"), TOKEN).unwrap();
-            ["--tls", "certs", "--token-file", "token"].map(str::to_owned).to_vec()
+            let metrics = rig.addresses[METRICS].to_string();
+            let options = ["--tls", "certs", "--token-file", "token", "--metrics", &metrics];
+            options.map(str::to_owned).to_vec()
         });
         let certs = servers.rig.folder.join("certs");
         let certificate = Credentials::load(&certs, None).unwrap();
@@ -103,5 +108,33 @@ fn the_token_changes_no_members_and_takes_no_backup_over_grpc() {
 
     for method in ["Cluster/MemberList", "Maintenance/Status", "KV/Txn"] {
         assert_eq!(server.grpc_code(&server.token, method), grpc::Code::Ok, "{method}");
+    }
+}
+
+/// A browser offers its certificate on behalf of any page.
+#[test]
+fn a_web_page_needs_the_token() {
+    let server = Secured::start();
+    let authorization = format!("Authorization: {TOKEN}");
+    for (headers, status) in [
+        ("Host: kv.example".to_owned(), "200"),
+        ("Origin: https://page.example".to_owned(), "403"),
+        (format!("Origin: https://page.example\r\n{authorization}"), "200"),
+    ] {
+        let mut stream = server.connect(Arc::clone(&server.certificate.tls));
+        write!(stream, "POST /v3/kv/txn HTTP/1.0\r\n{headers}\r\n\r\n").unwrap();
+        let response = io::read_to_string(stream).unwrap();
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{headers}: {response}");
+    }
+}
+
+#[test]
+fn a_web_page_reads_no_metrics() {
+    let server = Secured::start();
+    for (host, status) in [("localhost", "200"), ("page.example", "403")] {
+        let mut stream = TcpStream::connect(server.servers.rig.addresses[METRICS]).unwrap();
+        write!(stream, "GET /metrics HTTP/1.0\r\nHost: {host}\r\n\r\n").unwrap();
+        let response = io::read_to_string(stream).unwrap();
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{host}: {response}");
     }
 }

@@ -66,6 +66,11 @@ impl Connection {
             // Empty lines before a request are ignored (RFC 9112, 2.2).
             let blank = self.input.iter().take_while(|byte| b"\r\n".contains(byte)).count();
             self.input.drain(..blank);
+            if is_binary(&self.input) {
+                let text = "these bytes are neither HTTP nor Redis' protocol: if they are TLS, \
+                            connect without it";
+                return self.reject_input(redis_error(text));
+            }
             let Some(protocol) = text_protocol_of(&self.input) else { return Parsed::Incomplete };
             self.protocol = protocol;
         }
@@ -106,6 +111,13 @@ impl Connection {
     fn reject_input(&self, error: Output) -> Parsed {
         Parsed::Done { consumed: self.input.len(), output: error }
     }
+}
+
+/// Whether the input begins with something other than text, as a handshake of TLS or STUN does. A
+/// web page can have a browser send those with lines of its own inside, which must not be taken for
+/// Redis' inline commands.
+fn is_binary(input: &[u8]) -> bool {
+    input.first().is_some_and(|byte| !byte.is_ascii_graphic() && !byte.is_ascii_whitespace())
 }
 
 /// Tells HTTP from RESP by the first line. Returns `None` if more input is needed.

@@ -141,3 +141,46 @@ fn invalid_chunks_are_refused() {
         assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{rest:.40?}: {answer}");
     }
 }
+
+// ---- Web pages ----
+
+/// A request that deletes the key `foo`, with further headers.
+fn deletion_with(headers: &[&str]) -> String {
+    let head = ["POST /v3/kv/deleterange HTTP/1.1", "Content-Length: 14", "Connection: close"];
+    request(&[&head, headers].concat(), BODY)
+}
+
+#[test]
+fn a_web_page_deletes_nothing() {
+    let server = Server::start(Limits::default());
+    server.ask("SET foo kept\r\nQUIT\r\n");
+
+    for headers in [
+        &["Host: 127.0.0.1:7001", "Origin: http://page.example"][..],
+        // A sandboxed frame, and a page that another program on this machine serves.
+        &["Host: localhost:7001", "origin: null"],
+        &["Host: localhost:7001", "Origin: http://localhost:3000"],
+        // The page has pointed its own name at this machine.
+        &["Host: page.example:7001", "Origin: http://page.example:7001"],
+        &["Host: page.example:7001"],
+    ] {
+        assert_status(&server, &deletion_with(headers), "403");
+    }
+
+    // The beginnings of TLS and STUN, in whose handshakes a page can place text.
+    for handshake in ["\x16\x03\x01", "\x00\x03"] {
+        let answer = server.ask(format!("{handshake}\r\nDEL foo\r\nQUIT\r\n"));
+        assert!(answer.starts_with("-ERR these bytes are neither"), "{answer}");
+    }
+    assert!(server.ask("GET foo\r\nQUIT\r\n").contains("kept"));
+}
+
+#[test]
+fn local_clients_and_health_checks_are_not_taken_for_web_pages() {
+    let server = Server::start(Limits::default());
+    for host in ["Host: kvd", "Host: localhost:7001", "Host: [::1]:7001", "Host: 127.0.0.1"] {
+        assert_status(&server, &deletion_with(&[host]), "200");
+    }
+    let health_check = ["GET /livez HTTP/1.0", "Host: balancer.example"];
+    assert_status(&server, &request(&health_check, ""), "200");
+}
