@@ -25,6 +25,38 @@ trait Stream: Read + Write + Send + Sync + Debug {}
 
 impl<T: Read + Write + Send + Sync + Debug> Stream for T {}
 
+/// A TLS connection that announces its end, as RFC 8446 demands in section 6.1.
+#[derive(Debug)]
+struct TlsStream(StreamOwned<ClientConnection, TcpStream>);
+
+impl Read for TlsStream {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer)
+    }
+}
+
+impl Write for TlsStream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+impl Drop for TlsStream {
+    /// Does not wait, so a server that has stopped reading misses the announcement. So does one
+    /// that has not received the last request, which must not be completed after its call failed.
+    fn drop(&mut self) {
+        let StreamOwned { conn: session, sock: socket } = &mut self.0;
+        if !session.wants_write() && socket.set_nonblocking(true).is_ok() {
+            session.send_close_notify();
+            let _ = session.write_tls(socket);
+        }
+    }
+}
+
 pub(super) struct Response {
     pub(super) status: u16,
     pub(super) body: Vec<u8>,
@@ -58,7 +90,7 @@ impl Connection {
         let host = host.trim_matches(['[', ']']).to_owned();
         let name = ServerName::try_from(host).map_err(io::Error::other)?;
         let session = ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
-        let stream = StreamOwned::new(session, copy);
+        let stream = TlsStream(StreamOwned::new(session, copy));
         Ok(Connection { tcp, stream: BufReader::new(Box::new(stream)) })
     }
 

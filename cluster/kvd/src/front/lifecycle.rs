@@ -77,7 +77,7 @@ impl Front {
         let oldest = idle.min_by_key(|(_, connection)| connection.serial);
         if let Some((slot, _)) = oldest {
             self.service.stats.refused.add(1);
-            drop(self.remove(slot));
+            self.close(slot);
         }
     }
 
@@ -118,7 +118,7 @@ impl Front {
             NextStep::AwaitEvent => {}
             NextStep::Continue => self.runnable.push(slot),
             NextStep::AwaitMemory => _ = self.awaiting_memory.insert(slot),
-            NextStep::Close => drop(self.remove(slot)),
+            NextStep::Close => self.close(slot),
             NextStep::Peer | NextStep::Grpc => {
                 if let Err(error) = self.hand_over(slot, next_step) {
                     warn_not_accepted(&error);
@@ -136,6 +136,19 @@ impl Front {
         }
         let tls = self.service.access.as_ref().map(|access| Arc::clone(&access.grpc));
         self.grpc.accept(stream.into(), tls)
+    }
+
+    /// Closes a connection. A client with TLS is told so, unless its socket is full or broken.
+    fn close(&mut self, slot: usize) {
+        let _ = self.remove(slot).flush_last();
+    }
+
+    /// Closes all connections, at the end of a shutdown.
+    pub(super) fn close_all(&mut self) {
+        let slots: Vec<usize> = self.connections.iter().map(|(slot, _)| slot).collect();
+        for slot in slots {
+            self.close(slot);
+        }
     }
 
     fn remove(&mut self, slot: usize) -> Stream {
@@ -161,7 +174,7 @@ impl Front {
         for slot in slow_slots {
             self.connections[slot].log_timeout(timeout);
             self.service.stats.refused.add(1);
-            drop(self.remove(slot));
+            self.close(slot);
         }
     }
 }

@@ -138,3 +138,56 @@ fn a_web_page_reads_no_metrics() {
         assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{host}: {response}");
     }
 }
+
+// ---- The end of a connection ----
+//
+// Without `close_notify`, rustls reports the end of the stream as an error.
+
+#[test]
+fn the_server_answers_a_closing_client_with_close_notify() {
+    let server = Secured::start();
+    let closings: [fn(&mut TlsStream); 2] = [
+        |stream| stream.conn.send_close_notify(),
+        |stream| stream.sock.shutdown(std::net::Shutdown::Write).unwrap(),
+    ];
+    for close in closings {
+        let mut stream = server.connect(Arc::clone(&server.certificate.tls));
+        stream.write_all(b"GET k\r\n").unwrap();
+        stream.flush().unwrap();
+        close(&mut stream);
+        assert_eq!(io::read_to_string(stream).unwrap(), "$1\r\nv\r\n");
+    }
+}
+
+#[test]
+fn a_server_that_stops_sends_close_notify() {
+    let server = Secured::start();
+    let mut stream = server.connect(Arc::clone(&server.certificate.tls));
+    stream.write_all(b"PING\r\n").unwrap();
+    stream.read_exact(&mut [0; b"+PONG\r\n".len()]).unwrap();
+
+    server.servers.rig.signal(1, "TERM");
+    assert_eq!(io::read_to_string(stream).unwrap(), "");
+}
+
+#[test]
+fn the_client_of_kv_sends_close_notify() {
+    let folder = rig::Folder::new("kvd-close");
+    certs::create(&folder, &"1=127.0.0.1:0".parse().unwrap(), 1).unwrap();
+    let config = certs::load(&folder, "server-1").unwrap().for_clients(b"http/1.1").unwrap();
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+
+    let server = labrt::spawn(move || {
+        let (tcp, _) = listener.accept().unwrap();
+        let mut stream = StreamOwned::new(rustls::ServerConnection::new(config).unwrap(), tcp);
+        stream.read_exact(&mut [0]).unwrap();
+        stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}").unwrap();
+        io::read_to_string(stream)
+    });
+    let credentials = Credentials::load(&folder, None).unwrap();
+    let mut client = Client::new(vec![address], TIMEOUT).with_credentials(Some(credentials));
+    client.call("/v3/kv/range", &json!({})).unwrap();
+    drop(client);
+    server.join().unwrap().unwrap();
+}

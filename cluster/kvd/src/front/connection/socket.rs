@@ -149,8 +149,10 @@ impl Connection {
         }
 
         // It is no error if a client leaves between two requests.
-        let has_left =
-            matches!(problem.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset);
+        let has_left = matches!(
+            problem.kind(),
+            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe
+        );
         if self.is_busy() || !self.input.is_empty() || !has_left {
             let input = self.input.len();
             let output = self.output.len() - self.sent_bytes;
@@ -159,6 +161,15 @@ impl Connection {
                 "closed a client's connection with {input} bytes of requests and {output} bytes \
                  of answers left: {problem}"
             );
+        }
+
+        // A client that has only closed its own side waits for TLS's `close_notify`, which may have
+        // to wait for room behind the last answer.
+        let is_half_closed = problem.kind() == ErrorKind::UnexpectedEof;
+        if is_half_closed && self.stream.is_secure() && !self.closes_after_output {
+            self.input = Vec::new();
+            self.closes_after_output = true;
+            return NextStep::Continue;
         }
         NextStep::Close
     }
