@@ -2,6 +2,8 @@
 //!
 //! In this API, a range goes from `key` up to `range_end`, and a zero byte in both means all keys.
 
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use kvd::client::{Client, Error, base64, bytes, number};
@@ -117,7 +119,7 @@ fn kv_reads_a_large_range_in_parts() {
     put_large_range(&mut connect(&server));
 
     let servers = server.address.to_string();
-    let output = std::process::Command::new(env!("CARGO_BIN_EXE_kv"))
+    let output = Command::new(env!("CARGO_BIN_EXE_kv"))
         .args(["--servers", &servers, "get", "--prefix", "bulk/"])
         .output()
         .unwrap();
@@ -125,6 +127,48 @@ fn kv_reads_a_large_range_in_parts() {
     let lines = output.stdout.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
     assert_eq!(lines.count() as u64, BULK_KEYS);
     assert_eq!(output.status.code(), Some(0));
+}
+
+/// Runs `kv get --prefix` on the large range, and executes Redis `commands` between its two parts.
+/// Returns the keys that it has printed, and its exit code.
+fn get_prefix_across(server: &Server, commands: &str) -> (Vec<String>, Option<i32>) {
+    server.ask("FLUSHALL\r\nQUIT\r\n");
+    put_large_range(&mut connect(server));
+    let mut kv = Command::new(env!("CARGO_BIN_EXE_kv"))
+        .args(["--servers", &server.address.to_string(), "get", "--prefix", "bulk/"])
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+
+    // The pipe cannot hold the first part, so `kv` asks for the second only after the commands.
+    let mut lines = BufReader::new(kv.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let first = lines.next();
+    server.ask(format!("{commands}\r\nQUIT\r\n"));
+
+    let mut keys = Vec::new();
+    for line in first.into_iter().chain(lines) {
+        let (key, value) = line.split_once('\t').unwrap();
+        assert_ne!(value, "new", "{key} belongs to a later state");
+        keys.push(key.to_owned());
+    }
+    (keys, kv.wait().unwrap().code())
+}
+
+#[test]
+fn kv_fails_rather_than_mix_two_states_of_a_range() {
+    let server = Server::start(Limits::default());
+    for commands in ["MSET bulk/10 new bulk/21 new", "DEL bulk/20\r\nSET bulk/22 new"] {
+        let (_, exit_code) = get_prefix_across(&server, commands);
+        assert_eq!(exit_code, Some(2), "{commands}");
+    }
+}
+
+#[test]
+fn kv_reads_one_state_of_a_range_despite_writes_that_leave_it_readable() {
+    let server = Server::start(Limits::default());
+    let (keys, exit_code) = get_prefix_across(&server, "MSET other new bulk/10 new bulk/22 new");
+    assert_eq!(keys.len() as u64, BULK_KEYS);
+    assert_eq!(exit_code, Some(0));
 }
 
 #[test]
