@@ -1,6 +1,7 @@
 //! The load generator behind `kv bench`: many clients send Puts or Gets for a fixed time.
 //!
 //! The load is closed-loop, so the throughput depends on the number of clients and their latency.
+//! Its keys have a random prefix, so that they cannot be a user's, and are deleted at the end.
 
 use std::fmt;
 use std::time::Duration;
@@ -34,6 +35,8 @@ pub struct Measured {
     errors: u64,
     elapsed: Duration,
     last_error: String,
+    /// Says which keys may be left in the store and why, if they could not be deleted.
+    pub leftovers: Option<String>,
 }
 
 impl Measured {
@@ -73,11 +76,13 @@ impl fmt::Display for Measured {
 /// Generates the load. Each client has its own connection and key, and sends its next call when the
 /// last one has been answered.
 pub fn run(load: &Load) -> Measured {
+    let directory = format!("kv-bench-{:016x}", labrt::random_u64());
     let began = labrt::now();
     let clients: Vec<_> = (0..load.clients)
         .map(|number| {
             let load = load.clone();
-            labrt::spawn(move || run_client(&load, number))
+            let key = format!("{directory}/{number}");
+            labrt::spawn(move || run_client(&load, number, &key))
         })
         .collect();
 
@@ -92,13 +97,26 @@ pub fn run(load: &Load) -> Measured {
     }
     total.elapsed = began.elapsed();
     total.latencies.sort_unstable();
+
+    if let Err(error) = delete_keys(load, &directory) {
+        let remedy = format!("kv del --prefix {directory}/");
+        total.leftovers = Some(format!("the keys were not deleted, so run `{remedy}`: {error}"));
+    }
     total
 }
 
+/// Deletes all keys that begin with `directory` and a slash.
+fn delete_keys(load: &Load, directory: &str) -> Result<(), Error> {
+    // `0` follows `/` in ASCII.
+    let [from, to] = ["/", "0"].map(|end| base64(format!("{directory}{end}")));
+    let range = json!({ "key": from, "range_end": to });
+    new_client(load, 0).call("/v3/kv/deleterange", &range).map(drop)
+}
+
 /// Runs the client with this number until its time is up.
-fn run_client(load: &Load, number: usize) -> Measured {
+fn run_client(load: &Load, number: usize, key: &str) -> Measured {
     let mut client = new_client(load, number);
-    let key = base64(format!("bench/{number}"));
+    let key = base64(key);
     let value = base64(vec![b'x'; load.value_bytes]);
     let put = json!({ "key": key, "value": value });
     let (path, body): (&str, Value) = if load.reads {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use kvd::client::bench::{self, Load};
 use kvd::client::{Client, Error, base64, bytes};
 use kvd::front::Limits;
 use serde_json::json;
@@ -186,4 +187,19 @@ fn a_reader_may_close_the_pipe() {
     drop(kv.stdout.take());
     let output = kv.wait_with_output().unwrap();
     assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+}
+
+#[test]
+fn a_benchmark_leaves_the_keys_as_they_were() {
+    let server = Server::start(Limits::default());
+    server.ask("SET bench/0 mine\r\nQUIT\r\n");
+
+    for reads in [false, true] {
+        let servers = vec![server.address.to_string()];
+        let time = Duration::from_millis(200);
+        let load = Load { servers, clients: 2, time, reads, value_bytes: 16, credentials: None };
+        let measured = bench::run(&load);
+        assert!(measured.to_string().ends_with(" 0 errors"), "{measured}");
+        assert_eq!(server.ask("DBSIZE\r\nGET bench/0\r\nQUIT\r\n"), ":1\r\n$4\r\nmine\r\n+OK\r\n");
+    }
 }
