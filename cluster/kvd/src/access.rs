@@ -42,22 +42,17 @@ impl Access {
     }
 }
 
-/// A secret that clients without a certificate send. Some editors save it in UTF-16 or with a byte
-/// order mark, so both the decoded and the raw content of its file are accepted.
+/// A secret that clients without a certificate send: the text in its file, which an editor may have
+/// saved in UTF-16 or with a byte order mark, or the file's bytes if they are not text.
 #[derive(Clone)]
-struct Token {
-    /// The text in the file, or its bytes if it is not text.
-    text: Vec<u8>,
-    /// The bytes in the file, with any byte order mark, as `$(cat token)` gives them to a client.
-    bytes: Vec<u8>,
-}
+struct Token(Vec<u8>);
 
 impl Token {
     fn from_file(content: &[u8]) -> Token {
-        let bytes = content.trim_ascii().to_vec();
+        // Decoding a binary secret would make all its invalid bytes equal, and so weaken it.
         let text = wire::text::decode(content);
         let is_text = !text.contains(char::REPLACEMENT_CHARACTER);
-        Token { text: if is_text { text.trim().into() } else { bytes.clone() }, bytes }
+        Token(if is_text { text.trim().into() } else { content.trim_ascii().into() })
     }
 
     /// Reads a token file, and checks that the token is long enough.
@@ -65,7 +60,7 @@ impl Token {
         let file =
             std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
         let token = Token::from_file(&file);
-        let length = token.text.len();
+        let length = token.0.len();
         ensure!(
             length >= MIN_TOKEN_BYTES,
             "{}: the token must have at least {MIN_TOKEN_BYTES} bytes, but has {length}",
@@ -74,10 +69,12 @@ impl Token {
         Ok(token)
     }
 
-    /// Whether `candidate` is either form of the token. Both are always compared, so that the time
-    /// reveals nothing.
+    /// Whether `candidate` is the token. `$(cat token)` gives a client the byte order mark too.
     fn matches(&self, candidate: &[u8]) -> bool {
-        constant_time_eq(&self.text, candidate) | constant_time_eq(&self.bytes, candidate)
+        constant_time_eq(
+            &self.0,
+            candidate.strip_prefix("\u{feff}".as_bytes()).unwrap_or(candidate),
+        )
     }
 }
 
