@@ -28,24 +28,15 @@ impl Tls {
         /// The start of the year 10000, which is beyond the dates that a certificate can have.
         const END_OF_DATES_SECS: u64 = 253_402_300_800;
 
-        // rustls does not expose a valid certificate's dates, so bisect for the first second at
-        // which it counts as expired.
-        let mut low = 0;
-        let mut high = END_OF_DATES_SECS;
-        while low < high {
-            let middle = low.midpoint(high);
-            if self.is_expired_at(Duration::from_secs(middle)) {
-                high = middle;
-            } else {
-                low = middle + 1;
-            }
+        // The verifier names the end of one expired certificate. An intermediate one may end even
+        // earlier, so ask again for that time. Certificates that no peer needs do not count.
+        let mut last_valid = Duration::from_secs(END_OF_DATES_SECS);
+        while let Err(rustls::Error::InvalidCertificate(error)) = self.verify(last_valid)
+            && let CertificateError::ExpiredContext { not_after, .. } = error
+        {
+            last_valid = Duration::from_secs(not_after.as_secs());
         }
-        Duration::from_secs(low)
-    }
-
-    fn is_expired_at(&self, time: Duration) -> bool {
-        let Err(rustls::Error::InvalidCertificate(error)) = self.verify(time) else { return false };
-        matches!(error, CertificateError::Expired | CertificateError::ExpiredContext { .. })
+        last_valid + Duration::from_secs(1)
     }
 
     /// Why peers would reject this certificate, whatever names it has. `now` is the time since the

@@ -96,6 +96,31 @@ fn assert_refused(address: SocketAddr, tls: Option<Tls>, reason: &str) {
 }
 
 #[test]
+fn a_chain_expires_with_its_earliest_certificate() {
+    const YEAR_2100_SECS: u64 = 4_102_444_800;
+
+    for (intermediate_until, own_until) in [(2100, 2200), (2200, 2100)] {
+        let root = Authority::new();
+        let mut params = CertificateParams::new(Vec::new()).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.distinguished_name.push(DnType::CommonName, "intermediate");
+        params.not_after = date_time_ymd(intermediate_until, 1, 1);
+        let key = KeyPair::generate().unwrap();
+        let issuer = CertifiedIssuer::signed_by(params, key, &root.issuer).unwrap();
+        let intermediate = Authority { issuer, folder: tempfile::tempdir().unwrap() };
+
+        // Append the intermediate certificate to the one that it has signed.
+        intermediate.certify("server-1", own_until, &root);
+        let [own, key] = ["own", "key"].map(|name| intermediate.folder.path().join(name));
+        let chain = std::fs::read_to_string(&own).unwrap() + &intermediate.issuer.pem();
+        std::fs::write(&own, chain).unwrap();
+
+        let tls = Tls::load(&root.folder.path().join("ca"), &own, &key).unwrap();
+        assert_eq!(tls.expires().as_secs(), YEAR_2100_SECS + 1);
+    }
+}
+
+#[test]
 fn servers_and_clients_with_certificates_are_served() {
     let authority = Authority::new();
     let (_server, address) = server(Some(authority.issue("server-1")));
