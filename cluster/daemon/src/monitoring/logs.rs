@@ -5,7 +5,7 @@ mod queue;
 use std::fmt::Display;
 use std::io::Write as _;
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use env_logger::Target;
 use log::{Level, LevelFilter};
@@ -74,7 +74,7 @@ pub(crate) fn fatal(form: Form, program: &str, reason: &str) {
 /// One line of the log, with the current time and a final newline.
 fn format_line(form: Form, level: Level, target: &str, message: &dyn Display) -> String {
     #[expect(clippy::disallowed_methods, reason = "the time of day, for people who read logs")]
-    let time = format_utc(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
+    let time = format_utc(SystemTime::now());
     match form {
         Form::Text => format!("{time} {level:5} {target}: {message}\n"),
         Form::Json => {
@@ -87,20 +87,21 @@ fn format_line(form: Form, level: Level, target: &str, message: &dyn Display) ->
     }
 }
 
-/// A time since 1970 as ISO 8601.
-fn format_utc(since_1970: Duration) -> String {
-    let now = rcgen::date_time_ymd(1970, 1, 1) + since_1970;
-    let (hour, minute, second, millisecond) = now.time().as_hms_milli();
-    format!("{}T{hour:02}:{minute:02}:{second:02}.{millisecond:03}Z", now.date())
+/// A time as ISO 8601. humantime cannot format one before 1970, which a wrong clock may show.
+fn format_utc(time: SystemTime) -> String {
+    humantime::format_rfc3339_millis(time.max(UNIX_EPOCH)).to_string()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
     fn timestamps_are_formatted_as_utc() {
-        let at = |seconds| format_utc(Duration::from_secs(seconds));
+        let at = |seconds| format_utc(UNIX_EPOCH + Duration::from_secs(seconds));
+        assert_eq!(format_utc(UNIX_EPOCH - Duration::from_secs(1)), at(0));
         assert_eq!(at(0), "1970-01-01T00:00:00.000Z");
         assert_eq!(at(951_782_399), "2000-02-28T23:59:59.000Z");
         assert_eq!(at(951_782_400), "2000-02-29T00:00:00.000Z");
