@@ -11,6 +11,7 @@ mod macros;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD as BASE64, STANDARD_NO_PAD, URL_SAFE_NO_PAD};
+use heck::ToSnakeCase as _;
 use serde_json::{Map, Value};
 use tonic::Status;
 
@@ -77,13 +78,13 @@ impl Fields {
         object.retain(|_, value| !value.is_null());
         if !object.keys().all(|name| is_snake_case(name)) {
             object =
-                object.into_iter().map(|(name, value)| (to_snake_case(&name), value)).collect();
+                object.into_iter().map(|(name, value)| (name.to_snake_case(), value)).collect();
         }
         Ok(Fields(object))
     }
 
     fn remove(&mut self, name: &str) -> Option<Value> {
-        if is_snake_case(name) { self.0.remove(name) } else { self.0.remove(&to_snake_case(name)) }
+        if is_snake_case(name) { self.0.remove(name) } else { self.0.remove(&name.to_snake_case()) }
     }
 
     /// Rejects unknown fields, unless they have a default value.
@@ -102,19 +103,6 @@ impl Fields {
 
 fn is_snake_case(name: &str) -> bool {
     !name.bytes().any(|letter| letter.is_ascii_uppercase())
-}
-
-/// Converts `modRevision` to `mod_revision`.
-fn to_snake_case(name: &str) -> String {
-    // Leave room for a few underscores.
-    let mut text = String::with_capacity(name.len() + 4);
-    for letter in name.chars() {
-        if letter.is_ascii_uppercase() {
-            text.push('_');
-        }
-        text.push(letter.to_ascii_lowercase());
-    }
-    text
 }
 
 /// Decodes either alphabet of base64, with or without padding.

@@ -344,6 +344,13 @@ mod tests {
     }
 
     #[test]
+    fn names_with_acronyms_are_read() {
+        let text = br#"{"ID": "3", "peerURLs": ["http://host:1"]}"#;
+        let update = MemberUpdateRequest { id: 3, peer_urls: vec!["http://host:1".to_owned()] };
+        assert_eq!(read::<MemberUpdateRequest>(text).unwrap(), update);
+    }
+
+    #[test]
     fn base64_may_use_either_alphabet_and_omit_its_padding() {
         for key in ["+/8=", "+/8", "-_8=", "-_8"] {
             let put: PutRequest = read(format!(r#"{{"key": "{key}"}}"#).as_bytes()).unwrap();

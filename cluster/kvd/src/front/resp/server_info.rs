@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use crc::{CRC_16_XMODEM, Crc};
+
 use super::command_table::arity_error;
 use super::glob::Pattern;
 use super::writer::Writer;
@@ -287,7 +289,8 @@ fn write_shards(output: &mut Writer, nodes: &[&Node]) {
 
 /// The slot of a key, as Redis Cluster computes it.
 fn key_slot(key: &[u8]) -> u16 {
-    crc16(hash_tag(key).unwrap_or(key)) % SLOTS as u16
+    static CRC_16: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
+    CRC_16.checksum(hash_tag(key).unwrap_or(key)) % SLOTS as u16
 }
 
 /// The part of a key in its first braces, unless that is empty. Keys with equal tags share a slot.
@@ -296,21 +299,6 @@ fn hash_tag(key: &[u8]) -> Option<&[u8]> {
     let rest = &key[open + 1..];
     let close = rest.iter().position(|byte| *byte == b'}')?;
     (close > 0).then(|| &rest[..close])
-}
-
-/// The checksum CRC-16/XMODEM.
-fn crc16(bytes: &[u8]) -> u16 {
-    const POLYNOMIAL: u16 = 0x1021;
-    const TOP_BIT: u16 = 0x8000;
-
-    let mut crc = 0;
-    for byte in bytes {
-        crc ^= u16::from(*byte) << 8;
-        for _ in 0..u8::BITS {
-            crc = if crc & TOP_BIT == 0 { crc << 1 } else { (crc << 1) ^ POLYNOMIAL };
-        }
-    }
-    crc
 }
 
 #[cfg(test)]
