@@ -9,8 +9,12 @@ use std::time::Duration;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
-/// The maximum length of a line in the head of a response, in bytes.
-const MAX_LINE_BYTES: u64 = 64 << 10;
+/// The maximum size of the head of a response, in bytes. It also limits a chunk's first line.
+const MAX_HEAD_BYTES: usize = 64 << 10;
+
+const MAX_HEADERS: usize = 128;
+
+const NOT_HTTP: &str = "the response is not HTTP";
 
 /// A connection to one server, which carries one request at a time.
 #[derive(Debug)]
@@ -64,14 +68,6 @@ pub(super) struct Response {
     pub(super) closes: bool,
 }
 
-/// What the headers of a response say about its body and its connection.
-#[derive(Default)]
-struct Headers {
-    length: Option<u64>,
-    closes: bool,
-    is_chunked: bool,
-}
-
 impl Connection {
     /// Connects to `server` (`host:port`). The timeout also applies to each later read and write.
     /// A TLS handshake happens during the first request.
@@ -103,66 +99,67 @@ impl Connection {
         self.stream.get_mut().write_all(request.as_bytes())?;
         self.stream.get_mut().flush()?;
 
-        let status = self.read_status()?;
-        let Headers { length, closes, is_chunked } = self.read_headers()?;
+        let head = self.read_head()?;
+        let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
+        let mut response = httparse::Response::new(&mut headers);
+        response.parse(&head).map_err(|_| invalid_data(NOT_HTTP))?;
+        let status = response.code.ok_or_else(|| invalid_data(NOT_HTTP))?;
+        let header = |name: &str| {
+            let header = response.headers.iter().find(|one| one.name.eq_ignore_ascii_case(name));
+            header.and_then(|header| str::from_utf8(header.value).ok()).unwrap_or_default()
+        };
 
         let mut body = Vec::new();
-        if is_chunked {
+        if header("transfer-encoding").eq_ignore_ascii_case("chunked") {
             self.read_chunks(&mut body)?;
         } else {
-            let length =
-                length.ok_or_else(|| invalid_data("the response has no Content-Length"))?;
+            let length = header("content-length").parse();
+            let length = length.map_err(|_| invalid_data("the response has no Content-Length"))?;
             self.read_exactly(length, &mut body)?;
         }
-        Ok(Response { status, body, closes })
+        Ok(Response { status, body, closes: header("connection").eq_ignore_ascii_case("close") })
     }
 
-    /// Reads a line such as `HTTP/1.1 200 OK`, and returns its status code.
-    fn read_status(&mut self) -> io::Result<u16> {
-        let line = self.read_line()?;
-        // The three digits follow the minor version and a space.
-        let status = line.strip_prefix("http/1.").and_then(|rest| rest.get(2..5)?.parse().ok());
-        status.ok_or_else(|| invalid_data("the response is not HTTP"))
+    /// Reads the status line, the headers and the empty line after them. Fails after the first line
+    /// if the server speaks another protocol, which may never send an empty one.
+    fn read_head(&mut self) -> io::Result<Vec<u8>> {
+        let mut head = Vec::new();
+        self.read_line(&mut head)?;
+        httparse::Response::new(&mut []).parse(&head).map_err(|_| invalid_data(NOT_HTTP))?;
+        self.read_through_empty_line(&mut head)?;
+        Ok(head)
     }
 
-    /// Reads the headers, and the empty line that ends them.
-    fn read_headers(&mut self) -> io::Result<Headers> {
-        let mut headers = Headers::default();
-        while let Some((name, value)) = self.read_line()?.split_once(':') {
-            let value = value.trim();
-            match name {
-                "content-length" => headers.length = value.parse().ok(),
-                "connection" => headers.closes = value == "close",
-                "transfer-encoding" => headers.is_chunked = value == "chunked",
-                _ => {}
-            }
-        }
-        Ok(headers)
-    }
-
-    /// Reads a body in chunks, each preceded by its length. Servers written in Go send long
-    /// responses in this way.
+    /// Reads a body in chunks, each preceded by its length, and discards any trailers. Servers
+    /// written in Go send long responses in this way.
     fn read_chunks(&mut self, body: &mut Vec<u8>) -> io::Result<()> {
         loop {
-            let length = u64::from_str_radix(&self.read_line()?, 16);
-            let length =
-                length.map_err(|_| invalid_data("the response has an invalid chunk length"))?;
+            let mut line = Vec::new();
+            self.read_line(&mut line)?;
+            let Ok(httparse::Status::Complete((_, length))) = httparse::parse_chunk_size(&line)
+            else {
+                return Err(invalid_data("the response has an invalid chunk length"));
+            };
+
             self.read_exactly(length, body)?;
-            self.read_line()?; // the line ending after the chunk
+            self.read_through_empty_line(&mut line)?; // the end of the chunk, or the trailers
             if length == 0 {
                 return Ok(());
             }
         }
     }
 
-    /// Reads a line of the response head, and returns it in lower case without the line ending.
-    fn read_line(&mut self) -> io::Result<String> {
-        let mut line = Vec::new();
-        (&mut self.stream).take(MAX_LINE_BYTES).read_until(b'\n', &mut line)?;
-        match line.pop() {
-            Some(b'\n') => Ok(String::from_utf8_lossy(line.trim_ascii()).to_ascii_lowercase()),
-            _ => Err(io::ErrorKind::UnexpectedEof.into()),
-        }
+    fn read_through_empty_line(&mut self, buffer: &mut Vec<u8>) -> io::Result<()> {
+        while !self.read_line(buffer)?.trim_ascii().is_empty() {}
+        Ok(())
+    }
+
+    /// Appends a line to `buffer`, which may grow to [`MAX_HEAD_BYTES`], and returns that line.
+    fn read_line<'a>(&mut self, buffer: &'a mut Vec<u8>) -> io::Result<&'a [u8]> {
+        let start = buffer.len();
+        (&mut self.stream).take((MAX_HEAD_BYTES - start) as u64).read_until(b'\n', buffer)?;
+        let line = &buffer[start..];
+        if line.ends_with(b"\n") { Ok(line) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
     }
 
     /// Appends exactly `length` bytes to `buffer`.

@@ -152,7 +152,8 @@ fn a_write_with_an_unknown_outcome_is_not_repeated() {
 fn errors_name_the_server() {
     let failing = Mock::healthy(&response("500 Internal Server Error", "odd")).address;
     let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    for (server, expected) in [(failing, "odd"), (closed, "refused")] {
+    let redis = Mock::healthy("-ERR unknown command\r\n").address;
+    for (server, expected) in [(failing, "odd"), (closed, "refused"), (redis, "not HTTP")] {
         let error = client_of(&[server]).call("/v3/kv/range", &json!({})).unwrap_err().to_string();
         assert!(error.contains(&format!("{server}: ")) && error.contains(expected), "{error}");
     }
@@ -163,7 +164,7 @@ fn errors_name_the_server() {
 fn chunked_responses_are_read() {
     let server = Mock::healthy(
         "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n\
-         a\r\n{\"kvs\": [{\r\n12\r\n\"value\": \"YmFy\"}]}\r\n0\r\n\r\n",
+         a;x=y\r\n{\"kvs\": [{\r\n12\r\n\"value\": \"YmFy\"}]}\r\n0\r\nTrailer: z\r\n\r\n",
     );
 
     // The second call shows that the first one has consumed its whole response.
