@@ -9,7 +9,6 @@
 //! deletes the keys in several transactions. Once one of them has deleted a key, any failure is
 //! reported as an unknown outcome, because every other failure promises that nothing has changed.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rsm::SubmitError;
@@ -40,22 +39,35 @@ impl Router {
 
     /// Like `submit`, but first activates the store's version if the cluster has not done so yet.
     pub(super) fn submit_long_delete(&self, txn: Txn, then: impl FnOnce(Ending) + Send + 'static) {
-        if self.is_version_active.load(Ordering::Relaxed) {
+        if self.rsm.is_upgraded() {
             return self.submit(txn, then);
         }
 
-        // `upgrade` blocks while it asks the members, for at most the timeout of a write.
         let router = self.clone();
-        labrt::spawn_named("upgrade", move || match router.rsm.upgrade() {
-            Ok(()) => {
-                router.is_version_active.store(true, Ordering::Relaxed);
-                router.submit(txn, then);
-            }
-            Err(SubmitError::NotYet { .. }) => {
-                then(Ending::Failed(Rejected::Steps(txn.then.len() as u64).into()));
-            }
+        labrt::spawn_named("upgrade", move || match router.try_to_upgrade() {
+            Ok(true) => router.submit(txn, then),
+            Ok(false) => then(Ending::Failed(Rejected::Steps(txn.then.len() as u64).into())),
             Err(_) => then(Ending::UNAVAILABLE),
         });
+    }
+
+    /// Activates the store's version if all members can execute it. Blocks, and returns whether the
+    /// version is active.
+    fn try_to_upgrade(&self) -> Result<bool, SubmitError> {
+        // Waiting for a member that is down would use up the client's time.
+        let are_all_connected =
+            self.others().all(|(_, end)| self.is_connected_to(end.server_id().unwrap_or_default()));
+        if !are_all_connected {
+            // The version may be active already, in an entry that this leader has yet to execute.
+            let _ = self.rsm.submit(Txn::default())?;
+            return Ok(self.rsm.is_upgraded());
+        }
+
+        match self.rsm.upgrade() {
+            Ok(()) => Ok(true),
+            Err(SubmitError::NotYet { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 }
 
