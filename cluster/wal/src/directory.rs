@@ -64,15 +64,12 @@ pub(crate) fn open_existing(dir: &Path) -> Result<Arc<dyn Folder>, OpenError> {
     files::open(dir).map_err(OpenError::io("open", dir.display().to_string()))
 }
 
-/// [`lock`] for a directory that is only read. It needs no lock if it is write-protected, or if it
-/// has no lock file, since no server can be using it then. The file is not created, because a
-/// server could not open one that root has left behind.
+/// [`lock`] for a directory that is only read. It needs no lock if it has no lock file, since no
+/// server can be using it then. The file is not created, because a server could not open one that
+/// root has left behind.
 pub(crate) fn lock_to_read(folder: &dyn Folder) -> Result<Option<Box<dyn Lock>>, OpenError> {
-    use io::ErrorKind::{NotFound, PermissionDenied, ReadOnlyFilesystem};
-    match folder.lock_existing(LOCK_FILE) {
-        Err(error) if matches!(error.kind(), NotFound | ReadOnlyFilesystem | PermissionDenied) => {
-            Ok(None)
-        }
+    match folder.lock_to_read(LOCK_FILE) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         locked => locked.map(Some).map_err(|error| lock_error(folder, error)),
     }
 }

@@ -65,9 +65,10 @@ pub trait Folder: Send + Sync {
     /// directory is already locked.
     fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>>;
 
-    /// Like [`lock`](Folder::lock), for a caller that must not change the directory. Returns
-    /// `NotFound` where `lock` would create the lock file.
-    fn lock_existing(&self, name: &str) -> io::Result<Box<dyn Lock>> {
+    /// Like [`lock`](Folder::lock), for a caller that only reads the directory. It needs no write
+    /// access, and other readers may hold the lock too. Returns `NotFound` where `lock` would
+    /// create the lock file.
+    fn lock_to_read(&self, name: &str) -> io::Result<Box<dyn Lock>> {
         self.lock(name)
     }
 

@@ -3,7 +3,7 @@
 //! The directory is opened once, and all files are reached through that handle. To notice that a
 //! path or a name has since come to mean something else, we compare device and inode numbers.
 
-use std::fs::{self, Metadata, TryLockError};
+use std::fs::{self, Metadata};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -168,11 +168,16 @@ impl Folder for StdFolder {
     }
 
     fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
-        StdLock::acquire(self.open_file(name, OFlag::O_WRONLY | OFlag::O_CREAT)?)
+        let file = self.open_file(name, OFlag::O_WRONLY | OFlag::O_CREAT)?;
+        file.try_lock()?;
+        Ok(Box::new(StdLock(file)))
     }
 
-    fn lock_existing(&self, name: &str) -> io::Result<Box<dyn Lock>> {
-        StdLock::acquire(self.open_file(name, OFlag::O_WRONLY)?)
+    fn lock_to_read(&self, name: &str) -> io::Result<Box<dyn Lock>> {
+        // NFS grants an exclusive lock only on a file that is open for writing.
+        let file = self.open_file(name, OFlag::O_RDONLY)?;
+        file.try_lock_shared()?;
+        Ok(Box::new(StdLock(file)))
     }
 
     fn describe(&self) -> String {
@@ -216,16 +221,14 @@ impl Folder for StdFolder {
     }
 }
 
-/// Holds the operating system's lock on a file, which is released when the file is closed.
-struct StdLock(#[expect(dead_code, reason = "held, not used")] fs::File);
+/// Holds the operating system's lock on a file.
+struct StdLock(fs::File);
 
-impl StdLock {
-    fn acquire(file: fs::File) -> io::Result<Box<dyn Lock>> {
-        match file.try_lock() {
-            Ok(()) => Ok(Box::new(StdLock(file))),
-            Err(TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
-            Err(TryLockError::Error(error)) => Err(error),
-        }
+impl Drop for StdLock {
+    /// Closing the file would not be enough. A child process that another thread is starting shares
+    /// the open file, and with it the lock, until it executes its program.
+    fn drop(&mut self) {
+        let _ = self.0.unlock(); // closing remains as a second attempt
     }
 }
 

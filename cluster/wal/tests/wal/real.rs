@@ -2,7 +2,8 @@
 //! the server runs. A write must fail if the next start would not find it.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::symlink;
+use std::fs::Permissions;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -69,6 +70,52 @@ fn inspection_respects_a_lock_but_creates_none() {
     assert_eq!(files_in(directory.path()), BTreeMap::new());
     let _disk = wal::open(directory.path(), Options::default()).unwrap();
     assert!(matches!(wal::check(directory.path()), Err(OpenError::Locked { .. })));
+}
+
+/// A backup job often has nothing but read access to the directory of a running server. Root may
+/// write to any file, so for root this test adds nothing to the previous one.
+#[test]
+fn a_reader_without_write_access_respects_the_lock() {
+    let directory = tempfile::tempdir().unwrap();
+    let disk = open_with_entry(directory.path(), SINGLE_FILE);
+    let read_only = Permissions::from_mode(0o444);
+    std::fs::set_permissions(directory.path().join("lock"), read_only).unwrap();
+
+    assert!(matches!(wal::check(directory.path()), Err(OpenError::Locked { .. })));
+    assert!(matches!(wal::read(directory.path()), Err(OpenError::Locked { .. })));
+
+    drop(disk);
+    assert_eq!(wal::check(directory.path()).unwrap().entries, 1);
+}
+
+#[test]
+fn a_reader_keeps_a_server_out_but_not_another_reader() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(open_with_entry(directory.path(), SINGLE_FILE));
+    let _reader = labrt::files::open(directory.path()).unwrap().lock_to_read("lock").unwrap();
+
+    assert!(matches!(wal::open(directory.path(), options()), Err(OpenError::Locked { .. })));
+    assert_eq!(wal::check(directory.path()).unwrap().entries, 1);
+}
+
+/// A child process shares all open files of its parent until it executes its program. If the lock
+/// were only closed, most of these rounds would find the directory locked.
+#[test]
+fn a_lock_ends_with_its_owner_while_programs_are_started() {
+    const PROGRAMS: usize = 100;
+
+    let directory = tempfile::tempdir().unwrap();
+    let starter = labrt::spawn(|| {
+        for _ in 0..PROGRAMS {
+            std::process::Command::new("true").status().unwrap();
+        }
+    });
+
+    while !starter.is_finished() {
+        wal::open(directory.path(), Options { sync: false, ..options() }).unwrap();
+        wal::check(directory.path()).unwrap();
+    }
+    starter.join().unwrap();
 }
 
 #[test]
