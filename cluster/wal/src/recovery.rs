@@ -103,7 +103,14 @@ pub(crate) fn repair(
     }
     remove_unneeded_files(folder, listing, loaded)?;
 
+    // The last file may grow again. If a power cut then brought back an unfinished file that
+    // followed it, the two would not fit together, and the next start would report damage.
     let needed = loaded.needed_logs();
+    let has_removed_later_file = listing.logs.last().is_some_and(|last| last > needed.end());
+    if options.sync && has_removed_later_file {
+        sync_directory(folder)?;
+    }
+
     let logs = state.files.iter().copied().filter(|log| needed.contains(&log.number)).collect();
     let position = end.as_ref().map_or(Position::START, |end| end.position);
     Ok(Repaired { last_file, logs, position })

@@ -13,8 +13,9 @@ use labrt::files::{CallFault, Folder, SimFolder};
 use labrt::sim::{self, Config};
 use labrt::{Mutex, Node, Persister, Write, random_bool, random_range};
 
+use crate::fixtures::{SECOND_LOG, entry_write};
 use crate::forgetful::{Forgetful, Step};
-use crate::{Content, content_after, content_of, options, random_write};
+use crate::{Content, content_after, content_of, open, options, random_write};
 
 /// How often a server is started on one directory.
 const STARTS: usize = 25;
@@ -172,6 +173,29 @@ fn every_start_finds_what_was_promised() {
         recovered_writes > 100,
         "only {recovered_writes} restarts found a complete write that had not returned"
     );
+}
+
+/// A start removes a log file whose first write was interrupted. With a larger `file_bytes` than
+/// before, it then continues the previous file, which the removed one would no longer follow.
+#[test]
+fn a_removed_log_file_does_not_return_after_a_power_cut() {
+    for seed in 1..=50 {
+        let run = sim::run(Config::new(seed), || {
+            let folder = SimFolder::new();
+            open(&folder).unwrap().write(entry_write()).unwrap();
+            folder.create(SECOND_LOG).unwrap();
+            folder.sync().unwrap();
+
+            let disk = open(&folder).unwrap();
+            disk.write(entry_write()).unwrap();
+            let promised = content_of(&disk);
+
+            let folder = folder.after_power_cut();
+            assert!(!folder.list().unwrap().contains(&SECOND_LOG.to_owned()));
+            assert_eq!(content_of(&open(&folder).unwrap()), promised);
+        });
+        run.result.unwrap_or_else(|failure| panic!("seed {seed}: {failure}"));
+    }
 }
 
 /// Every sync is necessary: if any one of them is left out, promised data is lost. The same is true
