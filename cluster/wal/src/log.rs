@@ -76,9 +76,9 @@ impl Log {
         options: Options,
         metadata: Metadata,
         repaired: Repaired,
-        needed: NeededFiles,
         inodes: Inodes,
     ) -> Log {
+        let needed = options.needed_files.clone().unwrap_or_default();
         let Repaired { last_file, mut logs, position } = repaired;
         Log {
             folder,

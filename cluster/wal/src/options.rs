@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::NeededFiles;
+
 /// The options for a directory. They may differ at each start.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -14,13 +16,23 @@ pub struct Options {
     /// Whether writes wait while the disk is full, however long. Otherwise they fail.
     pub waits_for_room: bool,
     pub after_sync: AfterSync,
+    /// A list that the log keeps up to date. If the caller verifies that list, a write to a log
+    /// file that was moved or deleted succeeds while another log file is left, and the caller must
+    /// then save a snapshot.
+    #[doc(hidden)] // for the server framework
+    pub needed_files: Option<NeededFiles>,
 }
 
 impl Default for Options {
     /// Files of 64 MiB, with syncs.
     fn default() -> Options {
-        let after_sync = AfterSync::default();
-        Options { file_bytes: 64 << 20, sync: true, waits_for_room: false, after_sync }
+        Options {
+            file_bytes: 64 << 20,
+            sync: true,
+            waits_for_room: false,
+            after_sync: AfterSync::default(),
+            needed_files: None,
+        }
     }
 }
 

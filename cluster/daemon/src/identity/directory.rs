@@ -91,7 +91,8 @@ impl DataDir {
 
     /// Locks and reads the log, which from then on records the files that it needs.
     pub(super) fn open_log(&self, options: wal::Options) -> anyhow::Result<Persister> {
-        let log = wal::open_watched(Arc::clone(&self.files), options, self.needed.clone());
+        let options = wal::Options { needed_files: Some(self.needed.clone()), ..options };
+        let log = wal::open_on(Arc::clone(&self.files), options);
         log.with_context(|| self.path.display().to_string())
     }
 

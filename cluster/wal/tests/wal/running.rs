@@ -22,7 +22,8 @@ use crate::{content_of, open, options, random_write};
 /// Opens the directory, together with the list in which the log publishes the files that it needs.
 fn open_watched(folder: &SimFolder) -> (Persister, NeededFiles) {
     let needed = NeededFiles::default();
-    (wal::open_watched(Arc::new(folder.clone()), options(), needed.clone()).unwrap(), needed)
+    let options = wal::Options { needed_files: Some(needed.clone()), ..options() };
+    (wal::open_on(Arc::new(folder.clone()), options).unwrap(), needed)
 }
 
 /// Polls like a server until all files were read. Returns those that are missing or damaged.

@@ -21,7 +21,7 @@ use crate::scarce::ScarceFolder;
 /// Opens a log whose writes wait for space instead of failing.
 fn open_waiting(folder: &Arc<ScarceFolder>) -> Persister {
     let options = Options { waits_for_room: true, ..options() };
-    wal::open_in(Arc::<ScarceFolder>::clone(folder), options).unwrap()
+    wal::open_on(Arc::<ScarceFolder>::clone(folder), options).unwrap()
 }
 
 /// Opens such a log in a new directory, and then takes all inodes away.
@@ -109,7 +109,8 @@ fn a_lack_of_file_descriptors_is_no_damage() {
         let folder = Arc::new(ScarceFolder::default());
         let needed = NeededFiles::default();
         let shared = Arc::<ScarceFolder>::clone(&folder);
-        let disk = wal::open_watched(shared, options(), needed.clone()).unwrap();
+        let options = Options { needed_files: Some(needed.clone()), ..options() };
+        let disk = wal::open_on(shared, options).unwrap();
         disk.write(snapshot_write(0)).unwrap();
 
         // Drop the snapshot from memory. Neither a read nor a check can then open its file.
