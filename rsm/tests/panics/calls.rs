@@ -162,6 +162,20 @@ fn the_callback_of_a_new_term_and_its_destructor_may_panic() {
 // ---- reads ----
 
 #[test]
+fn the_destructor_of_a_refused_read_may_panic() {
+    let group = new_group(1);
+    let server = start_alone(&group);
+    server.kill();
+
+    let bomb = Bomb::new("refused read 1");
+    let (sender, outcomes) = channel::unbounded();
+    server.read_then(TIMEOUT, move |_| drop(bomb), move |outcome| sender.send(outcome).unwrap());
+
+    assert_eq!(outcomes.try_recv(), Ok(Err(ReadError::ShutDown)));
+    assert_logged(&[DESTRUCTOR, "refused read 1"]);
+}
+
+#[test]
 fn a_read_and_its_callback_may_panic() {
     let group = new_group(1);
     let server = start_alone(&group);
