@@ -180,7 +180,7 @@ fn a_read_and_its_callback_may_panic() {
     let group = new_group(1);
     let server = start_alone(&group);
     let outcome: Result<(), ReadError> = server.read(TIMEOUT, |_| panic!("read 1"));
-    assert!(outcome.unwrap_err().to_string().contains("the read has panicked"));
+    assert_eq!(outcome, Err(ReadError::Panicked));
     server.read_then(TIMEOUT, |_| (), |_| panic!("read 2"));
 
     assert_serves(&server);

@@ -68,7 +68,7 @@ pub struct ConfirmedReads {
 }
 
 /// Why a read without a log entry failed. `Node`, which implements Raft's rules without I/O,
-/// returns only `NotLeader` and `NothingCommitted`. `Raft` and `Rsm` can return all four errors.
+/// returns only `NotLeader` and `NothingCommitted`. `Raft` can return all four errors.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
@@ -80,17 +80,12 @@ pub enum ReadError {
     /// (§8). Submit the read as a command instead; once that commits, later reads are accepted.
     #[error("the leader has committed nothing in its term yet: read through the log")]
     NothingCommitted,
-    /// A majority did not confirm this server's leadership in time, or the service did not apply
-    /// the required entries in time. Try another server.
+    /// A majority did not confirm this server's leadership in time. Try another server.
     #[error("the read was not confirmed in time: ask another server")]
     TimedOut,
     /// This server was killed. Ask another server.
     #[error("this server was shut down: ask another one")]
     ShutDown,
-    /// The service's own function for the read has panicked. Only rsm returns this.
-    #[doc(hidden)]
-    #[error("the read has panicked: see the server's log")]
-    Panicked,
 }
 
 /// The reads of a leader. Only meaningful within its term.

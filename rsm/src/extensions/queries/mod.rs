@@ -66,13 +66,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use labrpc::{Method, Refusal, Responder};
-use raft::ReadError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::Rsm;
 use crate::exactly_once::handlers::Hosts;
 use crate::exactly_once::{Answer, Server, Service};
+use crate::reads::ReadError;
 use crate::sessions::SessionId;
 use line::Waiter;
 #[doc(hidden)] // for the server framework

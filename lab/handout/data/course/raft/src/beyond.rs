@@ -31,10 +31,6 @@ pub enum ReadError {
     /// This server was killed: ask another one.
     #[error("this server was shut down: ask another one")]
     ShutDown,
-    /// The service's own function for the read has panicked. Only rsm returns this.
-    #[doc(hidden)]
-    #[error("the read has panicked: see the server's log")]
-    Panicked,
 }
 
 /// The snapshot on a disk, if there is one.
