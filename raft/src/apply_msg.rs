@@ -10,8 +10,8 @@ use crate::types::{Command, Index, Term};
 pub enum ApplyMsg {
     /// A committed entry, with the term in which it was proposed.
     Command { index: Index, term: Term, command: Command },
-    /// A snapshot from the leader, sent because this server lagged behind. The service replaces its
-    /// state by the snapshot.
+    /// A snapshot from the leader, sent because this server lagged behind, or the one on the disk
+    /// after a restart. The service replaces its state by the snapshot.
     Snapshot {
         /// The last index that the snapshot includes.
         index: Index,

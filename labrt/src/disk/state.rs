@@ -26,8 +26,6 @@ pub(super) struct Disk {
     pub(super) is_new: bool,
     /// The number of writes so far, by which a starting server notices those of its predecessor.
     pub(super) write_count: u64,
-    /// The number of them that have replaced or removed the snapshot.
-    pub(super) snapshot_write_count: u64,
     /// `None` unless a fault has been injected or a write has failed.
     pub(super) faults: Option<Box<Faults>>,
     /// `None` for a disk in memory.
@@ -77,7 +75,6 @@ impl Disk {
         if write.snapshot.is_none() && !write.erase_snapshot {
             return None;
         }
-        self.snapshot_write_count += 1;
         self.released_snapshot_size = None;
         std::mem::replace(&mut self.snapshot, write.snapshot)
     }

@@ -17,9 +17,13 @@ pub(super) struct Delivery {
 }
 
 impl Delivery {
-    /// Creates the apply channel. The receiver is for the service.
-    pub(super) fn new() -> (Delivery, Receiver<ApplyMsg>) {
+    /// Creates the apply channel, whose first message is the snapshot from which the server has
+    /// started. The receiver is for the service.
+    pub(super) fn new(saved_snapshot: Option<Snapshot>) -> (Delivery, Receiver<ApplyMsg>) {
         let (apply, applied) = channel::clearable();
+        if let Some(snapshot) = saved_snapshot {
+            apply.send(snapshot.into());
+        }
         (Delivery { apply }, applied)
     }
 

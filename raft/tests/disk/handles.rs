@@ -167,7 +167,7 @@ fn the_members_do_not_change_while_one_takes_them_for_fixed() {
 }
 
 /// Describes a group that begins with a voter behind each of these ends.
-fn directory_of_voters(ends: Vec<labrpc::ClientEnd>) -> raft::membership::Directory {
+pub fn directory_of_voters(ends: Vec<labrpc::ClientEnd>) -> raft::membership::Directory {
     let voter = |id| Member { id, kind: MemberKind::Voter, address: String::new() };
     let first = (0..ends.len() as u32).map(ServerId::new).map(voter).collect();
     raft::membership::Directory { first, connect: Arc::new(move |_: &[Member]| ends.clone()) }

@@ -4,12 +4,16 @@
 //! commits a number of new entries and returns the last index, which shows where the restored log
 //! ended.
 
+use labrpc::Group;
+use labrt::channel::Receiver;
 use labrt::{Persister, Record, Write};
-use raft::Error;
 use raft::types::{Entry, LogPosition};
+use raft::{ApplyMsg, Error, Index, Options, Raft, Tuning, offline};
 
+use crate::handles::directory_of_voters;
 use crate::support::{
-    ANY_SEED, Follower, T1, T2, USED_LAST_INDEX, commit, position, simulate, start_alone, used_disk,
+    ANY_SEED, Follower, T1, T2, USED_LAST_INDEX, USED_SNAPSHOT_INDEX, commit, position, simulate,
+    start_alone, used_disk, wait_to_lead,
 };
 use crate::tampering::{with_flipped_bit, with_records};
 
@@ -20,6 +24,59 @@ fn a_server_goes_on_where_it_stopped() {
         let (raft, applied) = start_alone(&disk).unwrap();
         assert_eq!(commit(&raft, &applied, 1), USED_LAST_INDEX + 1);
         assert_eq!(disk.read_snapshot(), b"ten");
+    });
+}
+
+/// A service that knows nothing but its apply channel must not lose what the snapshot holds.
+#[test]
+fn every_kind_of_start_delivers_the_saved_snapshot_first() {
+    type Start = fn(Options) -> Result<(Raft, Receiver<ApplyMsg>), Error>;
+
+    let starts: [Start; 3] = [
+        Raft::start,
+        |options| Raft::start_if(options, |_| Ok(())),
+        |options| {
+            offline::begin_group(&options.persister)?;
+            let directory = directory_of_voters(options.peers);
+            Raft::start_changing(Options { peers: Vec::new(), ..options }, directory, |_| Ok(()))
+        },
+    ];
+    for start in starts {
+        let persister = used_disk();
+        simulate(ANY_SEED, move || {
+            let peers = Group::new(1).ends();
+            let options = Options { peers, me: 0, persister, tuning: Tuning::default() };
+            let (raft, applied) = start(options).unwrap();
+
+            let index = Index::new(USED_SNAPSHOT_INDEX);
+            let data = b"ten".to_vec().into();
+            assert_eq!(applied.try_recv(), Ok(ApplyMsg::Snapshot { index, term: T1, data }));
+
+            wait_to_lead(&raft);
+            raft.propose("x").unwrap();
+            assert_eq!(applied.recv().unwrap().index(), index.next());
+        });
+    }
+}
+
+/// The server that is being replaced takes a snapshot while its successor checks the log.
+#[test]
+fn the_delivered_snapshot_is_the_last_one_of_a_running_predecessor() {
+    let persister = used_disk();
+    simulate(ANY_SEED, move || {
+        let (old, old_applied) = start_alone(&persister).unwrap();
+        let index = Index::new(commit(&old, &old_applied, 1));
+
+        let peers = Group::new(1).ends();
+        let options = Options { peers, me: 0, persister, tuning: Tuning::default() };
+        let (_new, applied) = Raft::start_if(options, |_| {
+            old.snapshot(index, b"newer".to_vec());
+            Ok(())
+        })
+        .unwrap();
+
+        let data = b"newer".to_vec().into();
+        assert_eq!(applied.try_recv(), Ok(ApplyMsg::Snapshot { index, term: T2, data }));
     });
 }
 

@@ -41,10 +41,7 @@ impl Replica for ListServer {
         let options =
             Options { peers: host.peers(), me: host.index(), persister: host.disk(), tuning };
         let (raft, applied) = Raft::start(options).map_err(|error| error.to_string())?;
-
-        let snapshot = raft::read_snapshot(&host.disk()).map_err(|error| error.to_string())?;
-        let saved_numbers = snapshot.map_or_else(Vec::new, |data| labgob::decode(&data).unwrap());
-        let server = ListServer { raft, numbers: Arc::new(Mutex::new(saved_numbers)) };
+        let server = ListServer { raft, numbers: Numbers::default() };
 
         let unowned = server.raft.unowned();
         let numbers = Arc::clone(&server.numbers);

@@ -11,7 +11,7 @@ fn only_a_start_that_stops_a_running_server_is_logged() {
     // No other test has a server with this id.
     let group = new_group(8);
     let start_server = || start(&group.hosts()[7], Fragile::<0>::default());
-    let warnings = || count_logged(&["S7 stops", "started on its disk", "read the snapshot"]);
+    let warnings = || count_logged(&["S7 stops", "started on its disk"]);
 
     start_server().kill();
     let _running = start_server();

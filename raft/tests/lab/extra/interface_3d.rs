@@ -8,7 +8,7 @@ use raft::Index;
 use tester::lab_test;
 use tester::timeline::run_time;
 
-use self::failures::{WrongSnapshotTerm, report_large_state, report_redelivery};
+use self::failures::{WrongSnapshotTerm, report_large_state};
 use super::persist_bytes::check_persist_bytes;
 use super::{BACKGROUND_SAVE, three_servers_with_snapshots};
 use crate::budgets::IDLE_BYTES;
@@ -87,28 +87,24 @@ fn deliver_late(fixture: &Fixture) -> Option<()> {
     Some(())
 }
 
-/// A server restarts while it is cut off, so no snapshot can come from a leader.
+/// A server restarts while it is cut off, so no snapshot can come from a leader. Its service has
+/// loaded the saved snapshot, and Raft may deliver that one too.
 ///
-/// Catches: a Raft that delivers the snapshot which its service has already loaded.
+/// Catches: a saved log that does not begin where the saved snapshot ends.
 #[test]
-fn a_saved_snapshot_is_not_delivered_3d() {
+fn a_server_restarts_from_its_own_snapshot_3d() {
     lab_test!(|| {
         let fixture = three_servers_with_snapshots("Test (3D): a restart from a snapshot");
         fixture.commit_on_all();
 
         // Server 0 takes a snapshot while it is cut off, and restarts from it.
         fixture.partition(&[&[0], &[1, 2]]);
-        let last_index = fixture.peers.take_snapshot(0);
-        let taken_at = run_time();
+        fixture.peers.take_snapshot(0);
         labrt::sleep(BACKGROUND_SAVE);
 
         fixture.shut_down(0);
         fixture.restart(0);
-        let restarted_at = run_time();
         labrt::sleep(ms(200)); // for whatever Raft delivers at its start
-        if let Some((index, _)) = fixture.peers.delivered_snapshot(0) {
-            report_redelivery(&fixture, index, last_index, taken_at, restarted_at);
-        }
 
         fixture.heal();
         fixture.commit_on_all();

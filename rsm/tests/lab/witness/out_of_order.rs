@@ -147,7 +147,7 @@ impl OutOfOrder<'_> {
              and {effect}"
         );
         let hint = "does rsm restore the saved snapshot before it executes any command? \
-                    Raft does not deliver it";
+                    Raft need not deliver it";
         let text = format!(
             "S{server} starts with a snapshot on its disk, but has not called `restore` since"
         );

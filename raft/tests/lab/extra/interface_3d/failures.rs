@@ -52,30 +52,6 @@ impl WrongSnapshotTerm {
     }
 }
 
-/// Fails the test because server 0 has delivered a snapshot up to `index` after its restart.
-pub(super) fn report_redelivery(
-    fixture: &Fixture,
-    index: u64,
-    last_index: u64,
-    taken_at: Duration,
-    restarted_at: Duration,
-) {
-    let observed =
-        format!("S0 has restarted and hears no leader, but has delivered a snapshot up to {index}");
-
-    let finding = Finding::new("Raft does not deliver the saved snapshot", observed)
-        .not_safety()
-        .servers([0])
-        .event(taken_at, 0, format!("S0 takes a snapshot up to {last_index}"))
-        .event(restarted_at, 0, "S0 restarts")
-        .event(
-            fixture.peers.delivered_at(0, index),
-            0,
-            "its service receives a snapshot from Raft",
-        );
-    Findings::of_run().fail(finding);
-}
-
 /// Fails the test because a server's saved log still has the large command at `last_index`.
 pub(super) fn report_large_state(
     fixture: &Fixture,
