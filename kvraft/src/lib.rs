@@ -34,7 +34,7 @@
 //! server's `services()` to a [`labrpc::Server`], and register that with
 //! [`labrpc::Network::add_server`]. Also call
 //! [`Persister::declare_new`](labrt::Persister::declare_new) on its disk before its first start,
-//! because a server with any other empty disk counts towards a majority only once it has caught up.
+//! because a server with any other empty disk does not vote until it has caught up with a leader.
 //!
 //! # How it works
 //! [`versioned`] is the service of the 2025 labs. Every key has a version, and a Put names the

@@ -54,7 +54,7 @@ pub(crate) struct ExploreArgs {
     /// with --declared or otherwise
     #[arg(long)]
     start: Option<StartName>,
-    /// Servers that are declared new; default: 0
+    /// Servers that are declared new; default: all
     #[arg(long, value_parser = clap::value_parser!(u32).range(0..=5))]
     declared: Option<u32>,
     /// Use the rules for slow disks, as real servers do
@@ -157,7 +157,7 @@ impl ExploreArgs {
 
         plan.servers = self.servers.unwrap_or(3);
         plan.learners = self.learners.unwrap_or(0);
-        plan.declared = self.declared.unwrap_or(0);
+        plan.declared = self.declared;
         plan.transfers = self.transfers.unwrap_or(0);
         plan.lost_disks = lost_disks;
         plan.slow_disks = self.slow_disks;
@@ -184,7 +184,7 @@ impl ExploreArgs {
     /// Applies `--rules`. Recovery relies on rules beyond the paper, so it gets all by default.
     fn switch_rules_on(&self, plan: &mut Plan) {
         let is_named = |name: &str| self.rules.iter().any(|rule| rule == name);
-        let needs_recovery = plan.loses_disks() || plan.declared > 0;
+        let needs_recovery = plan.loses_disks() || plan.declared.is_some();
         let wants_all = is_named("all") || (needs_recovery && !self.names_rules());
         let uses_all = wants_all && !self.is_forgotten_vote();
 

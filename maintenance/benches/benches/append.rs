@@ -17,6 +17,7 @@ fn start_leader(entries: u64) -> (Raft, channel::Receiver<ApplyMsg>) {
     let network = labrpc::Network::new();
     let end = network.make_end("self").expect("the only end");
     let persister = labrt::Persister::new();
+    persister.declare_new().expect("an empty disk");
     let raft = Raft::start(Options {
         peers: vec![end],
         me: 0,

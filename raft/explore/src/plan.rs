@@ -5,11 +5,12 @@
 
 use std::fmt;
 
-use raft_core::consensus::{Config, Node, Rules};
+use raft_core::consensus::{Config, Node, Rules, Saved};
 use raft_core::timing::Time;
 use raft_core::types::ServerId;
 
 use crate::core::{CoreServer, Setting, draw_lowest};
+use crate::groups::declared_node;
 use crate::message::CoreMessage;
 use crate::spent::Spent;
 use crate::start::Prelude;
@@ -44,8 +45,8 @@ pub struct Plan {
     /// How many servers, the last ones, do not vote at first. Ignored without membership changes.
     /// One server always votes.
     pub learners: u32,
-    /// How many servers, the first ones, are [declared new](Node::declare_new).
-    pub declared: u32,
+    /// How many servers, the first ones, are [declared new](Node::declare_new). `None` means all.
+    pub declared: Option<u32>,
     pub rules: Rules,
     /// Whether the servers follow the rules for slow disks, as real servers do.
     pub slow_disks: bool,
@@ -68,7 +69,7 @@ impl Plan {
         Plan {
             servers: 3,
             learners: 0,
-            declared: 0,
+            declared: None,
             rules: Rules::default(),
             slow_disks: false,
             late_heartbeats: false,
@@ -155,16 +156,12 @@ impl Plan {
         let Plan { servers, rules, slow_disks, includes, .. } = *self;
         let members = self.learners().map(|learners| members::initial(servers, learners));
         let config = Config { members, rules, ..Config::paper(ServerId::new(id), servers) };
-        let mut node = Node::new(config, Time::ZERO, &mut draw_lowest)
-            .map_err(|error| Error::Start(error.to_string()))?;
-
-        if id < self.declared {
-            node.declare_new();
-            // The node's next step asks to save the declaration. That step is taken here, because
-            // a server must begin the search with nothing left to save.
-            let _ = node.step(Time::ZERO, raft_core::consensus::Event::Tick, &mut draw_lowest);
-            node.forget_past();
-        }
+        let node = if self.declared.is_none_or(|declared| id < declared) {
+            declared_node(config)
+        } else {
+            Node::restore(config, Saved::default(), Time::ZERO, &mut draw_lowest)
+        };
+        let node = node.map_err(|error| Error::Start(error.to_string()))?;
 
         let may_lose_disk = self.loses_disks();
         let setting = Setting { may_lose_disk, slow_disks, includes, ..Setting::default() };
@@ -180,8 +177,8 @@ impl Plan {
         if self.rules != Rules::PAPER {
             words.push(format!("rules=\"{}\"", self.rule_names().join(" ")));
         }
-        if self.declared > 0 {
-            words.push(format!("declared={}", self.declared));
+        if let Some(declared) = self.declared {
+            words.push(format!("declared={declared}"));
         }
         if self.slow_disks {
             words.push("disks=slow".to_owned());
@@ -212,8 +209,8 @@ impl fmt::Display for Plan {
         if let Some(learners @ 1..) = self.learners() {
             write!(f, " ({learners} learners)")?;
         }
-        if self.declared > 0 {
-            write!(f, " ({} declared new)", self.declared.min(self.servers))?;
+        if let Some(declared) = self.declared {
+            write!(f, " ({} declared new)", declared.min(self.servers))?;
         }
         f.write_str(match self.start {
             Start::New => "",

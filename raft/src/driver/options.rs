@@ -21,7 +21,8 @@ pub struct Options {
     pub peers: Vec<ClientEnd>,
     /// This server's index in `peers`.
     pub me: usize,
-    /// This server's disk. Before the first start, [declare it new](Persister::declare_new).
+    /// This server's disk. Before the first start, [declare it new](Persister::declare_new), or
+    /// the server takes no part in electing the group's first leader.
     pub persister: Persister,
     /// Timing, optional rules and limits. All servers of the group need the same values.
     pub tuning: Tuning,

@@ -12,8 +12,8 @@ use raft::types::LogPosition;
 use raft::{ApplyMsg, Command, Index, Options, ProposeError, Raft, Term, Tuning};
 
 use crate::support::{
-    ANY_SEED, Follower, T1, append_args, await_commit, commit, connect_to_peers, simulate,
-    start_group,
+    ANY_SEED, Follower, T1, append_args, await_commit, commit, connect_to_peers, new_disk,
+    simulate, start_group,
 };
 
 /// Enough for a round trip and a write, but too short for a heartbeat to repeat a lost message.
@@ -25,7 +25,7 @@ fn a_leader_queues_64_mib_for_its_disk_and_resumes_once_they_are_saved() {
         // The limit on uncommitted bytes gives the same error, and would hide a missing bound here.
         // It does not protect a leader whose followers commit without it.
         let tuning = Tuning { max_uncommitted_bytes: usize::MAX, ..Tuning::default() };
-        let disk = Persister::new();
+        let disk = new_disk();
         let peers = connect_to_peers(&Network::new(), 0, 1);
         let (raft, applied) =
             Raft::start(Options { peers, me: 0, persister: disk.clone(), tuning }).unwrap();

@@ -19,8 +19,8 @@ use raft::offline::CorruptState;
 use raft::{ApplyMsg, Index, Term};
 
 use crate::support::{
-    ANY_SEED, Follower, T1, USED_LAST_INDEX, USED_RECORDS, USED_SNAPSHOT_INDEX, commit, simulate,
-    start_alone, used_disk, wait_to_lead,
+    ANY_SEED, Follower, T1, USED_LAST_INDEX, USED_RECORDS, USED_SNAPSHOT_INDEX, commit, new_disk,
+    simulate, start_alone, used_disk, wait_to_lead,
 };
 use crate::tampering::{start_error, with_flipped_bit, with_header, with_records};
 
@@ -63,7 +63,7 @@ fn every_flipped_bit_of_a_record_is_noticed() {
 #[test]
 fn damage_to_a_long_last_record_is_noticed() {
     let disk = simulate(ANY_SEED, || {
-        let disk = Persister::new();
+        let disk = new_disk();
         let (raft, _applied) = start_alone(&disk).unwrap();
         wait_to_lead(&raft);
         raft.propose(vec![7; 200]).unwrap();
@@ -104,7 +104,7 @@ fn a_lost_doubled_or_swapped_record_is_noticed() {
 fn a_record_of_another_log_is_noticed() {
     // The other server restarts after three entries, so its later ones have another term.
     let other_records = simulate(5, || {
-        let persister = Persister::new();
+        let persister = new_disk();
         let (raft, applied) = start_alone(&persister).unwrap();
         commit(&raft, &applied, 3);
         raft.kill();

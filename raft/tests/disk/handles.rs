@@ -13,7 +13,7 @@ use raft::timing::Timing;
 use raft::{Error, Options, Raft, ServerId, TransferError, Tuning};
 
 use crate::support::{
-    ANY_SEED, await_commit, commit, simulate, start_alone, start_group, wait_to_lead,
+    ANY_SEED, await_commit, commit, new_disk, simulate, start_alone, start_group, wait_to_lead,
 };
 
 /// Three disks that are slow enough for a test to act while a request is in progress.
@@ -23,7 +23,7 @@ const WRITE_TIMES_MS: [u64; 3] = [10; 3];
 #[test]
 fn every_callback_hears_of_a_new_term() {
     simulate(ANY_SEED, || {
-        let (raft, _applied) = start_alone(&Persister::new()).unwrap();
+        let (raft, _applied) = start_alone(&new_disk()).unwrap();
         let (sender, calls) = channel::unbounded();
         for name in ["first", "second"] {
             let sender = sender.clone();
@@ -41,7 +41,7 @@ fn every_callback_hears_of_a_new_term() {
 fn a_server_stops_when_its_last_handle_or_service_is_dropped() {
     simulate(ANY_SEED, || {
         let node = Node::new("server");
-        let (raft, applied) = node.enter(|| start_alone(&Persister::new())).unwrap();
+        let (raft, applied) = node.enter(|| start_alone(&new_disk())).unwrap();
         let clone = raft.clone();
         let service = raft.service();
         let unowned = raft.unowned();
@@ -63,7 +63,7 @@ fn a_server_stops_when_its_last_handle_or_service_is_dropped() {
 /// This test runs outside a simulation, so its timeout is real time and allows for a busy machine.
 #[test]
 fn a_server_on_threads_stops_when_it_is_dropped() {
-    let (raft, applied) = start_alone(&Persister::new()).unwrap();
+    let (raft, applied) = start_alone(&new_disk()).unwrap();
     drop(raft);
     let ended = applied.recv_timeout(Duration::from_secs(30));
     assert_eq!(ended, Err(channel::RecvTimeoutError::Disconnected));
@@ -73,7 +73,7 @@ fn a_server_on_threads_stops_when_it_is_dropped() {
 #[test]
 fn a_handle_from_an_earlier_simulation_starts_no_task_in_a_later_one() {
     let raft = simulate(ANY_SEED, || {
-        let (raft, _applied) = start_alone(&Persister::new()).unwrap();
+        let (raft, _applied) = start_alone(&new_disk()).unwrap();
         raft
     });
 

@@ -13,7 +13,7 @@ use labrt::{Node, Persister, TornWrite, WriteError, channel};
 use raft::{ApplyMsg, Error, Index, Raft};
 
 use crate::support::{
-    USED_LAST_INDEX, USED_RECORDS, commit, simulate, start_alone, used_disk, wait_to_lead,
+    USED_LAST_INDEX, USED_RECORDS, commit, new_disk, simulate, start_alone, used_disk, wait_to_lead,
 };
 use crate::tampering::with_records;
 
@@ -83,7 +83,7 @@ fn a_crash_in_any_write_loses_nothing_committed() {
 
 /// Crashes a server in its `nth` write, restarts it, and checks where its log ends.
 fn recover_from_crash_in_write(nth: u64, surviving: TornWrite) -> Option<Damage> {
-    let disk = Persister::new();
+    let disk = new_disk();
     let node = Node::new("server");
     let service_disk = disk.clone();
     let (commit_sender, committed) = channel::unbounded();
@@ -143,7 +143,7 @@ fn a_failed_write_stops_the_server() {
 fn check_failed_write(nth: u64) {
     const HALF: TornWrite = TornWrite::Part(500);
 
-    let disk = Persister::new();
+    let disk = new_disk();
     let (raft, applied) = start_alone(&disk).unwrap();
     wait_to_lead(&raft);
     disk.fail_write(nth, WriteError::Io, HALF);
@@ -199,7 +199,7 @@ fn recover_from_crash_after_snapshot() -> Option<Damage> {
     const ENTRIES: u64 = 20;
     const IN_SNAPSHOT: u64 = 10;
 
-    let disk = Persister::new();
+    let disk = new_disk();
     let node = Node::new("server");
     let service_disk = disk.clone();
     let (announce_snapshot, snapshot_begins) = channel::unbounded();

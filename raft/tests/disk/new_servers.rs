@@ -1,18 +1,18 @@
 //! Whether an empty disk is new, or has lost its content.
 //!
-//! A server cannot tell the two apart. So in a group that already has entries, it does not vote
-//! until it has recovered from a leader, and a young group can stall if its leader crashes before
-//! then. To avoid that, an operator can *declare* a disk new. In these tests, `Host::disk` is
-//! declared new and `Persister::new` is not.
+//! A server cannot tell the two apart. So it does not vote until it has recovered from a leader,
+//! unless an operator has *declared* its disk new. In these tests, `Host::disk` is declared new and
+//! `Persister::new` is not.
 
 use std::time::Duration;
 
 use labrpc::{Group, Host};
 use labrt::{Persister, random_range, sleep};
-use raft::Raft;
 use raft::consensus::Past;
 use raft::offline::SavedHeader;
+use raft::{Options, Raft, Tuning};
 
+use crate::handles::directory_of_voters;
 use crate::hosts::{Identity, start, start_on, try_commit, try_start};
 use crate::support::{ANY_SEED, simulate};
 
@@ -25,22 +25,30 @@ enum Absence {
 }
 
 /// Plays [`survives_early_crashes`]. Six consecutive seeds cover each group size with each absence.
-fn majority_serves(seed: u64, disk_of: fn(&Host) -> Persister) -> bool {
+fn majority_serves(seed: u64, late_disk: fn(&Host) -> Persister) -> bool {
     const ABSENCES: [Absence; 3] =
         [Absence::StartsLate, Absence::Partitioned, Absence::LosesMessages];
 
     let size = if seed.is_multiple_of(2) { 3 } else { 5 };
     let absence = ABSENCES[seed as usize % ABSENCES.len()];
-    simulate(seed, move || survives_early_crashes(size, absence, disk_of))
+    simulate(seed, move || survives_early_crashes(size, absence, late_disk))
 }
 
 /// A minority misses the group's first entry, and soon afterwards as many of the other servers
 /// crash. Returns whether the survivors can commit, for which they need the minority's votes.
-fn survives_early_crashes(size: usize, absence: Absence, disk_of: fn(&Host) -> Persister) -> bool {
+/// `late_disk` gives the disks of the minority.
+fn survives_early_crashes(
+    size: usize,
+    absence: Absence,
+    late_disk: fn(&Host) -> Persister,
+) -> bool {
     let group = Group::new(size);
     let minority = size / 2;
     let majority = size - minority;
-    let start_host = |host: &Host| start_on(host, disk_of(host));
+    let start_host = |host: &Host| {
+        let disk = if host.index() < majority { host.disk() } else { late_disk(host) };
+        start_on(host, disk)
+    };
 
     // The minority consists of the servers with the highest numbers.
     match absence {
@@ -84,7 +92,7 @@ fn a_late_server_that_was_not_declared_new_does_not_vote() {
 /// An operator may declare any subset of the three disks new, and may start only two of the
 /// servers.
 #[test]
-fn a_group_in_which_only_some_were_declared_new_elects_a_leader() {
+fn only_a_majority_of_declared_disks_elects_the_first_leader() {
     for seed in 0..64 {
         // The four lowest bits of the seed enumerate the cases, so each runs with four schedules.
         let bit_is_set = |bit: u32| seed & (1 << bit) != 0;
@@ -98,7 +106,56 @@ fn a_group_in_which_only_some_were_declared_new_elects_a_leader() {
                 let disk = if is_declared[host.index()] { host.disk() } else { Persister::new() };
                 servers.push(start_on(host, disk));
             }
-            assert!(try_commit(&servers).is_some());
+            let declared_count = is_declared[..running].iter().filter(|&&is| is).count();
+            assert_eq!(try_commit(&servers).is_some(), declared_count >= 2, "{is_declared:?}");
+        });
+    }
+}
+
+/// S0 and S1 commit before S2 has started. S0 then goes down, and S1 loses its disk.
+#[test]
+fn a_lost_disk_and_a_late_server_begin_no_second_history() {
+    simulate(ANY_SEED, || {
+        let group = Group::new(3);
+        let hosts = group.hosts();
+        let founders = [start(&hosts[0]), start(&hosts[1])];
+        try_commit(&founders).unwrap();
+        founders.iter().for_each(Raft::kill);
+
+        let mut servers = vec![start_on(&hosts[1], Persister::new()), start(&hosts[2])];
+        assert_eq!(try_commit(&servers), None);
+
+        // Only the server with the data can win.
+        servers.push(start(&hosts[0]));
+        assert_eq!(try_commit(&servers), Some(2));
+    });
+}
+
+/// The members may have changed since the first list, which names this server alone.
+#[test]
+fn a_single_server_leads_only_once_its_disk_is_declared_new() {
+    for has_fixed_members in [true, false] {
+        simulate(ANY_SEED, move || {
+            let disk = Persister::new();
+            let peers = Group::new(1).ends();
+            let options =
+                Options { peers, me: 0, persister: disk.clone(), tuning: Tuning::default() };
+            let started = if has_fixed_members {
+                Raft::start(options)
+            } else {
+                let directory = directory_of_voters(options.peers);
+                Raft::start_changing(
+                    Options { peers: Vec::new(), ..options },
+                    directory,
+                    |_| Ok(()),
+                )
+            };
+            let servers = [started.unwrap().0];
+            assert_eq!(try_commit(&servers), None);
+
+            // The server has written nothing, so it is not too late.
+            disk.declare_new().unwrap();
+            assert_eq!(try_commit(&servers), Some(0));
         });
     }
 }

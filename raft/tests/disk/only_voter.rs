@@ -12,7 +12,7 @@ use raft::consensus::{Member, MemberKind};
 use raft::membership::{Change, ChangeError, Directory};
 use raft::{Options, Raft, ServerId, Tuning};
 
-use crate::support::{self, ANY_SEED, simulate, wait_to_lead};
+use crate::support::{self, ANY_SEED, new_disk, simulate, wait_to_lead};
 
 const VOTER: usize = 0;
 const LEARNER: usize = 1;
@@ -75,7 +75,7 @@ fn a_learner_gets_nothing_of_a_term_that_is_not_saved() {
         let ends = ["0", "1"].map(|name| support::connect(&network, &format!("to {name}"), name));
 
         // The voter adds a learner, which catches up.
-        let disk = Persister::new();
+        let disk = new_disk();
         let voter = start(&network, &ends, VOTER, &disk);
         let learner = start(&network, &ends, LEARNER, &Persister::new());
         wait_to_lead(&voter);
@@ -113,7 +113,7 @@ fn add_learner_between_commands(hang_time: Duration) -> Result<(), ChangeError> 
     simulate(ANY_SEED, move || {
         let network = Network::new();
         let ends = support::connect_to_peers(&network, VOTER, 2);
-        let disk = Persister::new();
+        let disk = new_disk();
         let voter = start(&network, &ends, VOTER, &disk);
         wait_to_lead(&voter);
         voter.propose("first of the term").unwrap();

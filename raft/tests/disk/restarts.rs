@@ -12,8 +12,8 @@ use raft::{ApplyMsg, Error, Index, Options, Raft, Tuning, offline};
 
 use crate::handles::directory_of_voters;
 use crate::support::{
-    ANY_SEED, Follower, T1, T2, USED_LAST_INDEX, USED_SNAPSHOT_INDEX, commit, position, simulate,
-    start_alone, used_disk, wait_to_lead,
+    ANY_SEED, Follower, T1, T2, USED_LAST_INDEX, USED_SNAPSHOT_INDEX, commit, new_disk, position,
+    simulate, start_alone, used_disk, wait_to_lead,
 };
 use crate::tampering::{with_flipped_bit, with_records};
 
@@ -103,7 +103,7 @@ fn records_of_the_earlier_format_are_read() {
     const OLD_ENTRIES: u64 = 5;
 
     simulate(ANY_SEED, || {
-        let disk = Persister::new();
+        let disk = new_disk();
         let (raft, applied) = start_alone(&disk).unwrap();
         commit(&raft, &applied, OLD_ENTRIES);
         let entries: Vec<Entry> =

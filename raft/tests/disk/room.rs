@@ -51,6 +51,7 @@ fn start_group(network: &Network, is_full: &Arc<AtomicBool>) -> Vec<RunningServe
     let start = |me: usize| {
         let is_full = if me == LEADER { Arc::default() } else { Arc::clone(is_full) };
         let persister = Persister::on(Box::new(FillableDisk { is_full }), Content::default());
+        persister.declare_new().unwrap();
         RunningServer::start(network, me, SERVERS, persister)
     };
     (0..SERVERS).map(start).collect()

@@ -33,6 +33,7 @@ fn an_unsaved_snapshot_replaces_no_entries() {
     for claims_room in [false, true] {
         simulate(ANY_SEED, move || {
             let disk = Persister::on(Box::new(LogOnlyDisk { claims_room }), Content::default());
+            disk.declare_new().unwrap();
             let (raft, applied) = start_alone(&disk).unwrap();
             commit(&raft, &applied, 3);
 
@@ -69,6 +70,7 @@ impl Medium for ReadableDisk {
 
 fn start_one_of_three(network: &Network, me: usize) -> RunningServer {
     let persister = Persister::on(Box::new(ReadableDisk::default()), Content::default());
+    persister.declare_new().unwrap();
     RunningServer::start(network, me, 3, persister)
 }
 

@@ -11,7 +11,9 @@ use raft::types::LogPosition;
 use raft::{Error, Index, Options, ProposeError, Raft, ReadError, ServerId, Tuning};
 
 use crate::hosts::{self, Identity, try_commit, try_start};
-use crate::support::{ANY_SEED, Follower, T1, T2, commit, position, simulate, start_alone};
+use crate::support::{
+    ANY_SEED, Follower, T1, T2, commit, new_disk, position, simulate, start_alone,
+};
 
 const WRITE_TIME: Duration = Duration::from_millis(20);
 
@@ -41,7 +43,7 @@ fn the_writes_of_a_killed_or_dropped_server_do_not_land() {
     let kill: fn(Raft) = |raft| raft.kill();
     for stop in [kill, drop] {
         simulate(ANY_SEED, move || {
-            let disk = Persister::new();
+            let disk = new_disk();
             let raft = start_busy_server(&disk);
             stop(raft);
 
@@ -56,7 +58,7 @@ fn the_writes_of_a_killed_or_dropped_server_do_not_land() {
 #[test]
 fn a_fault_that_is_planned_for_the_successor_waits_for_it() {
     simulate(ANY_SEED, || {
-        let disk = Persister::new();
+        let disk = new_disk();
         start_busy_server(&disk).kill();
         disk.fail_write(1, WriteError::Io, TornWrite::Nothing);
 
@@ -69,7 +71,7 @@ fn a_fault_that_is_planned_for_the_successor_waits_for_it() {
 #[test]
 fn stopping_a_predecessor_leaves_its_successor_alone() {
     simulate(ANY_SEED, || {
-        let disk = Persister::new();
+        let disk = new_disk();
         let old = start_busy_server(&disk);
         let (new, applied) = start_alone(&disk).unwrap();
         assert!(old.state().is_stopped());
@@ -85,7 +87,7 @@ fn stopping_a_predecessor_leaves_its_successor_alone() {
 #[test]
 fn a_replaced_server_ends_its_tasks_while_it_is_still_held() {
     simulate(ANY_SEED, || {
-        let disk = Persister::new();
+        let disk = new_disk();
         let node = Node::new("old");
         let (old, applied) = node.enter(|| start_alone(&disk)).unwrap();
         commit(&old, &applied, 1);
@@ -97,8 +99,8 @@ fn a_replaced_server_ends_its_tasks_while_it_is_still_held() {
     });
 }
 
-/// `vec![Persister::new(); 3]` makes three handles of one disk. That is a mistake, but a test that
-/// restarts no server gets away with it.
+/// `vec![Persister::new(); 3]` makes three handles of one disk. That is a mistake, but none of the
+/// servers is the successor of another.
 #[test]
 fn different_servers_do_not_replace_each_other() {
     simulate(ANY_SEED, || {
@@ -106,7 +108,7 @@ fn different_servers_do_not_replace_each_other() {
         let disk = Persister::new();
         let start = |host| hosts::start_on(host, disk.clone());
         let servers: Vec<Raft> = group.hosts().iter().map(start).collect();
-        assert!(try_commit(&servers).is_some());
+        assert!(servers.iter().all(|server| !server.state().is_stopped()));
     });
 }
 
@@ -134,7 +136,7 @@ fn a_replaced_leader_sends_nothing_and_confirms_no_read() {
 #[test]
 fn a_refused_start_leaves_the_running_server_alone() {
     simulate(ANY_SEED, || {
-        let disk = Persister::new();
+        let disk = new_disk();
         let (raft, applied) = start_alone(&disk).unwrap();
         commit(&raft, &applied, 1);
 
@@ -154,7 +156,7 @@ fn a_refused_start_leaves_the_running_server_alone() {
 #[test]
 fn a_successor_keeps_what_was_committed_while_it_started() {
     simulate(ANY_SEED, || {
-        let disk = Persister::new();
+        let disk = new_disk();
         let (old, old_applied) = start_alone(&disk).unwrap();
         commit(&old, &old_applied, 1);
 
@@ -171,8 +173,7 @@ fn a_successor_keeps_what_was_committed_while_it_started() {
 #[test]
 fn a_successor_keeps_a_vote_that_was_granted_while_it_started() {
     simulate(ANY_SEED, || {
-        let disk = Persister::new();
-        disk.declare_new().unwrap();
+        let disk = new_disk();
         let old = Follower::start(&disk);
         old.append(T1, LogPosition::ZERO, &[T1]);
         sleep(A_WHILE); // it refuses votes while it hears from a leader

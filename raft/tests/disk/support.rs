@@ -64,6 +64,13 @@ pub fn connect_to_peers(network: &Network, me: usize, servers: usize) -> Vec<Cli
     (0..servers).map(|to| connect(network, &format!("{me} to {to}"), &to.to_string())).collect()
 }
 
+/// An empty disk that is declared new.
+pub fn new_disk() -> Persister {
+    let disk = Persister::new();
+    disk.declare_new().unwrap();
+    disk
+}
+
 /// Starts the only server of a group.
 pub fn start_alone(persister: &Persister) -> Result<(Raft, Receiver<ApplyMsg>), Error> {
     let network = Network::new();
@@ -107,7 +114,7 @@ pub const USED_RECORDS: usize = (USED_LAST_INDEX - USED_SNAPSHOT_INDEX) as usize
 /// The disk of a group of one that has committed entries, taken the snapshot `b"ten"`, and stopped.
 pub fn used_disk() -> Persister {
     simulate(ANY_SEED, || {
-        let persister = Persister::new();
+        let persister = new_disk();
         let (raft, applied) = start_alone(&persister).unwrap();
         commit(&raft, &applied, USED_LAST_INDEX);
         raft.snapshot(Index::new(USED_SNAPSHOT_INDEX), b"ten".to_vec());
@@ -179,8 +186,7 @@ impl RunningServer {
 pub fn start_group(network: &Network, write_times_ms: &[u64]) -> Vec<RunningServer> {
     let mut group = Vec::new();
     for (me, &write_time_ms) in write_times_ms.iter().enumerate() {
-        let persister = Persister::new();
-        persister.declare_new().unwrap();
+        let persister = new_disk();
         persister.set_write_time(Duration::from_millis(write_time_ms));
 
         let server = RunningServer::start(network, me, write_times_ms.len(), persister);

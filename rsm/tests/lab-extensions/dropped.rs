@@ -44,7 +44,7 @@ impl timed::Timed for Nothing {
 
 fn single_server_options() -> Options {
     let peers = vec![Network::new().make_end("me").unwrap()];
-    let persister = labrt::Persister::new();
+    let persister = crate::support::new_disk();
     Options { peers, me: 0, persister, max_raft_state: None, tuning: raft::Tuning::default() }
 }
 

@@ -178,7 +178,7 @@ fn a_server_whose_restore_panics_does_not_start() {
     on_threads(|| {
         let network = labrpc::Network::new();
         let peers = vec![network.make_end("self").unwrap()];
-        let persister = labrt::Persister::new();
+        let persister = crate::support::new_disk();
         save_poisoned_snapshot(peers.clone(), persister.clone());
 
         let machine = FaultyCounter { me: 0, count: 0, snapshot_panics: false };

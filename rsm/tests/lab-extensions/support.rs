@@ -114,3 +114,10 @@ pub fn add_learner(index: usize) -> Change {
 pub fn server_id(index: usize) -> ServerId {
     ServerId::new(index as u32)
 }
+
+/// An empty disk that is declared new.
+pub fn new_disk() -> labrt::Persister {
+    let disk = labrt::Persister::new();
+    disk.declare_new().expect("a new disk is empty");
+    disk
+}

@@ -1,5 +1,7 @@
 //! Other mistakes of a program that only the log reveals.
 
+use std::time::Duration;
+
 use rsm::{Options, Rsm, StateMachine, SubmitError};
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -19,6 +21,20 @@ fn only_a_start_that_stops_a_running_server_is_logged() {
 
     let _successor = start_server();
     assert_eq!(warnings(), 1);
+}
+
+#[test]
+fn a_server_says_once_why_its_undeclared_disk_makes_it_wait() {
+    let group = new_group(1);
+    let host = &group.hosts()[0];
+    let options = Options { persister: labrt::Persister::new(), ..options(host) };
+    let max_election_timeout = Duration::from_millis(options.tuning.timing.election_max);
+    let _server = start_with(host, options, Fragile::<0>::default());
+
+    let warning = ["not declared new", "`Persister::declare_new`"];
+    assert_logged(&warning);
+    labrt::sleep(2 * max_election_timeout);
+    assert_eq!(count_logged(&warning), 1);
 }
 
 const MAX_TITLE_BYTES: usize = 64;

@@ -82,6 +82,7 @@ fn serve(count: u8, id: u8, sync_time: Duration) -> (Router, wire::Endpoint) {
 /// Starts one replica of the store, which takes no snapshots.
 fn start_store(peers: Vec<labrpc::ClientEnd>, me: usize, sync_time: Duration) -> Rsm<Store> {
     let persister = Persister::default();
+    persister.declare_new().unwrap();
     persister.set_write_time(sync_time);
     let tuning = raft::Tuning::default();
     let options = rsm::Options { peers, me, persister, max_raft_state: None, tuning };

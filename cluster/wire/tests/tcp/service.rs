@@ -21,10 +21,12 @@ struct Member {
 impl Member {
     fn start(id: u32, listener: Listener, members: &BTreeMap<u32, String>) -> Member {
         let endpoint = Endpoint::start(Options::new("kv", id, members.clone())).unwrap();
+        let persister = Persister::new();
+        persister.declare_new().unwrap();
         let options = rsm::Options {
             peers: endpoint.ends(),
             me: id as usize - 1, // Raft counts its servers from 0.
-            persister: Persister::new(),
+            persister,
             max_raft_state: Some(10_000),
             tuning: raft::Tuning::default(),
         };

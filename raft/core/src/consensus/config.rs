@@ -84,9 +84,9 @@ pub struct Rules {
     /// A leader steps down if it has not heard from a majority for the maximum election timeout,
     /// and a server that hears from a leader rejects vote requests (dissertation §4.2.3, §6.2).
     pub check_quorum: bool,
-    /// A server that starts with an empty disk in an established group does not vote until it has
-    /// recovered the log from a leader, unless it was [declared new](Node::declare_new). Until a
-    /// server has heard from a leader, it then uses pre-votes even without `pre_vote`.
+    /// A server that starts with an empty disk does not vote until it has recovered the log from a
+    /// leader, unless it was [declared new](Node::declare_new). Until a server has heard from a
+    /// leader, it then uses pre-votes even without `pre_vote`.
     pub recovery: bool,
 }
 

@@ -184,7 +184,8 @@ fn check_vote_has_evidence(node: &Node, before: &View, past: Past, recovery: Opt
         // A recovery ends with a vote for the leader, whose log must be on the disk by then.
         (_, Some(Recovery::Ended { last })) => last <= node.durable.durable_last(),
         (Past::Recovering, _) | (_, Some(Recovery::Begun)) => false,
-        // If the other server's message had suggested a lost disk, a recovery would have begun.
+        // A server that joins a group without entries spends its vote on the leader.
+        (Past::Empty, _) => node.leader() == Some(candidate) && candidate != me,
         _ if candidate != me => true,
         // A non-member votes for itself only after a pre-vote, unless there is nobody to ask.
         _ => before.role == RoleKind::PreCandidate || node.members().voters.is_single(),

@@ -107,7 +107,7 @@ impl Node {
 
     /// Handles the leader's request to take over. This server starts an election at once. It skips
     /// the pre-vote, because the others would reject it while the leader is alive. A server
-    /// that may have lost its disk cannot skip it, and ignores the request.
+    /// that has never known a leader cannot skip it, and ignores the request.
     pub(super) fn take_over(&mut self, leader: ServerId, effects: &mut Effects, rng: &mut dyn Rng) {
         if self.hear_leader(leader, rng) && self.may_lead() && !self.needs_pre_vote() {
             cover!(self, TransferTaken);

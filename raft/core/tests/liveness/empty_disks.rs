@@ -5,8 +5,8 @@
 //!
 //! | past | meaning |
 //! |---|---|
-//! | `Empty` | it has neither voted nor heard from a leader |
-//! | `Voted` | it has voted or was declared new, but has never known a leader |
+//! | `Empty` | it was not declared new, and has not heard from a leader |
+//! | `Voted` | it was declared new, but has never known a leader |
 //! | `Member` | it has known a leader, and says so in its vote requests |
 //! | `Recovering` | it has found its disk empty in a group that has a history |
 //!
@@ -20,6 +20,7 @@ use raft_core::messages::{Reply, Request, RequestVoteArgs, VoteKind};
 use raft_core::types::{LogPosition, Term};
 
 use crate::harness::{MAX_ELECTION_TIMEOUT, TestServer};
+use crate::helpers::follower_of;
 use crate::notation::{
     LOG_START, S0, S1, S2, T0, T1, T2, T3, T4, append_reply, at, heartbeat, index, snapshot_at,
     timeout_now, vote_args, vote_request,
@@ -36,13 +37,44 @@ fn from_non_member(kind: VoteKind, term: Term, last: LogPosition) -> Request {
     Request::Vote(RequestVoteArgs { kind, is_member: false, ..vote_args(S1, term, last) })
 }
 
-/// The servers of a new group elect a leader, because none of them has known one.
 #[test]
 fn new_servers_vote_for_each_other() {
     for kind in [VoteKind::PreVote, VoteKind::Vote] {
-        let mut server = empty_server();
-        assert!(server.grants(from_non_member(kind, T1, LOG_START)), "{kind:?}");
+        assert!(follower_of(3, &[]).grants(from_non_member(kind, T1, LOG_START)), "{kind:?}");
     }
+}
+
+/// The candidate may merely have started late, in a group that has committed entries with this
+/// server's lost disk.
+#[test]
+fn an_empty_server_gives_no_vote_to_a_new_one() {
+    for kind in [VoteKind::PreVote, VoteKind::Vote] {
+        let mut server = empty_server();
+        assert!(!server.grants(from_non_member(kind, T1, LOG_START)), "{kind:?}");
+        assert_eq!(server.node.past(), Past::Empty);
+    }
+}
+
+#[test]
+fn an_empty_server_does_not_run_for_leader_even_if_it_is_alone() {
+    for servers in [1, 3] {
+        let mut server = TestServer::start(Config::new(S0, servers), Saved::default());
+        assert!(server.time_out().messages.is_empty());
+        assert_eq!(server.role(), RoleKind::Follower);
+    }
+
+    let mut server = follower_of(1, &[]);
+    server.time_out();
+    assert_eq!(server.role(), RoleKind::Leader);
+}
+
+/// A disk that was written without recovery does not record the server's past.
+#[test]
+fn a_saved_vote_shows_that_a_disk_is_not_empty() {
+    let disk = Saved { term: T1, voted_for: Some(S0), ..Saved::default() };
+    let mut server = TestServer::start(Config::new(S0, 1), disk);
+    server.time_out();
+    assert_eq!(server.role(), RoleKind::Leader);
 }
 
 /// A candidate that has known a leader shows that the group is not new, even if its log is empty.
@@ -124,14 +156,12 @@ fn an_empty_server_does_not_take_over() {
     assert_eq!(server.node.past(), Past::Recovering);
 }
 
-/// Even with pre-vote switched off, only a member starts an election without asking first. Any vote
-/// takes a server out of `Past::Empty`, so an empty candidate would skip its own recovery, and one
-/// that was declared new would make a wiped voter skip it.
+/// Even with pre-vote switched off, only a member starts an election without asking first.
 #[test]
 fn a_non_member_needs_a_pre_vote_under_any_rules() {
     let rules = Rules { pre_vote: false, ..Rules::default() };
     let config = Config { rules, ..Config::new(S0, 5) };
-    for past in [Past::Empty, Past::Voted, Past::Member] {
+    for past in [Past::Voted, Past::Member] {
         let mut server = TestServer::start(config, Saved { past, ..Saved::default() });
         server.time_out();
         let role = if past == Past::Member { RoleKind::Candidate } else { RoleKind::PreCandidate };

@@ -4,7 +4,7 @@
 //! on. As in the tests of Figure 2, the server under test is S0, and a log is written as the terms
 //! of its entries.
 
-use raft_core::consensus::{Config, Effects, Event, Outgoing};
+use raft_core::consensus::{Config, Effects, Event, Outgoing, Past, Saved};
 use raft_core::messages::AppendOutcome::{Matched, TooShort};
 use raft_core::messages::{AppendOutcome, Request, RequestVoteArgs, VoteKind};
 use raft_core::types::{LogPosition, ServerId, Term};
@@ -28,15 +28,20 @@ pub const SLOW_ROUND_TRIP: u64 = 50;
 /// A leader spaces out the requests in a pipeline. After this many ticks, it may send the next.
 pub const PIPELINE_PAUSE: u64 = 20;
 
+/// A disk with this log, which was declared new before its server's first start.
+fn declared_disk(log: &[u64]) -> Saved {
+    Saved { past: Past::Voted, ..saved_log(log) }
+}
+
 /// A follower in a group of `servers`, in the term of its last entry.
 pub fn follower_of(servers: u32, log: &[u64]) -> TestServer {
-    TestServer::start(Config::new(S0, servers), saved_log(log))
+    TestServer::start(Config::new(S0, servers), declared_disk(log))
 }
 
 /// The leader of the term after that of its last entry. Its followers have answered that their logs
 /// equal its own.
 pub fn leader_of(servers: u32, log: &[u64]) -> TestServer {
-    TestServer::synced_leader(Config::new(S0, servers), saved_log(log))
+    TestServer::synced_leader(Config::new(S0, servers), declared_disk(log))
 }
 
 /// The leader of term 2 in a group of three. Both followers have needed [`SLOW_ROUND_TRIP`] to

@@ -17,9 +17,8 @@ use raft_core::messages::Reply;
 use raft_core::types::Index;
 
 use crate::harness::{Calls, ELECTION_TIMEOUT, MAX_ELECTION_TIMEOUT, TestServer};
-use crate::helpers::pre_vote_request;
 use crate::notation::{
-    AppendBuilder, S0, S1, S2, T0, T1, T2, append, at, heartbeat, index, install, snapshot_at,
+    AppendBuilder, S0, S1, S2, T1, T2, append, at, heartbeat, index, install, snapshot_at,
     vote_granted, vote_request,
 };
 
@@ -61,18 +60,6 @@ fn a_recovering_server_does_not_run_for_leader() {
         assert_eq!(server.role(), RoleKind::Follower);
         assert_eq!(server.node.term(), T1);
     }
-}
-
-/// The request of S1 shows that the group has a history, so the answer of S2 must start no
-/// election.
-#[test]
-fn a_server_that_begins_to_recover_abandons_its_pre_vote() {
-    let mut server = empty_server();
-    let pre_votes = server.time_out();
-    server.receive(pre_vote_request(S1, T2, at(1, T1)));
-    server.receive_reply(pre_votes.call_to(S2), vote_granted(T0));
-    assert_eq!(server.role(), RoleKind::Follower);
-    assert_eq!(server.node.voted_for(), None);
 }
 
 /// A recovery ends once the server has the complete log of a leader that knows about the recovery,

@@ -6,7 +6,7 @@
 
 mod actions;
 
-use raft_core::consensus::{Config, Effects, Event, Node, Save, Servers};
+use raft_core::consensus::{Config, Effects, Event, Node, Past, Save, Saved, Servers};
 use raft_core::messages::{Reply, Request};
 use raft_core::timing::Time;
 use raft_core::types::{Index, ServerId};
@@ -58,14 +58,17 @@ impl Drop for World {
 }
 
 impl World {
-    /// Starts `config.servers` new servers, whose configurations differ only in their ids.
+    /// Starts `config.servers` servers that are declared new, and differ only in their ids.
     pub fn new(seed: u64, config: Config) -> World {
         let mut random = Random::new(seed);
         let ids: Vec<ServerId> = (0..config.servers).map(ServerId::new).collect();
         let mut servers = Vec::new();
         for &id in &ids {
-            let node = Node::new(Config { id, ..config }, Time::ZERO, &mut random).unwrap();
-            servers.push(Server { node, disk: Disk::default(), delivered: Index::ZERO });
+            let past = if config.rules.recovery { Past::Voted } else { Past::Empty };
+            let saved = Saved { past, ..Saved::default() };
+            let disk = Disk::from(saved.clone());
+            let node = Node::restore(Config { id, ..config }, saved, Time::ZERO, &mut random);
+            servers.push(Server { node: node.unwrap(), disk, delivered: Index::ZERO });
         }
 
         World {

@@ -61,7 +61,7 @@ pub fn take_setup(args: &mut Args<'_>) -> Result<Setup, Error> {
         Some(other) => return Err(format!("disks can only be slow, not {other}").into()),
     };
     config.members = take_members(args, servers)?;
-    let declared_new = take_count(args, "declared")?.unwrap_or(0);
+    let declared_new = take_count(args, "declared")?.unwrap_or(servers);
 
     Ok(Setup { logs, config, declared_new, slow_disks })
 }

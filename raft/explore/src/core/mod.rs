@@ -118,12 +118,8 @@ impl CoreServer {
             Event::Receive(CoreMessage::Request { request, .. }) => Some(request),
             _ => None,
         };
-        let is_searched = match &mut self.loss {
-            Some(loss) => loss.begin_step(&self.node, request),
-            None => true,
-        };
-        if !is_searched {
-            return Vec::new();
+        if let Some(loss) = &mut self.loss {
+            loss.begin_step(&self.node, request);
         }
 
         match event {

@@ -56,7 +56,7 @@ fn features() -> Vec<Feature> {
         }),
         feature("empty logs", |plan| plan.start = Start::Elected),
         feature("a partly declared group", |plan| {
-            plan.declared = 1;
+            plan.declared = Some(plan.servers - 1);
             plan.start = Start::New;
         }),
         feature("a recovery in progress", |plan| {
@@ -181,19 +181,25 @@ fn a_lost_disk_is_safe_with_every_pair_of_features() {
 /// The exclusions leave out real faults. If this fails, recovery has one limitation less.
 #[test]
 fn a_search_that_includes_a_limitation_finds_it() {
-    let cases = [
-        (Limitation::BlankMajority, Start::New, "recovery"),
-        (Limitation::OutdatedEvidence, Start::Elected, "leader completeness"),
-    ];
-    for (limitation, start, property) in cases {
-        let mut plan = Plan::new(Limits { heartbeats: 1, ..Limits::SMALL });
-        plan.start = start;
-        plan.lost_disks = 1;
-        plan.includes = Some(limitation);
+    let mut plan = Plan::new(Limits { heartbeats: 1, ..Limits::SMALL });
+    plan.start = Start::Elected;
+    plan.lost_disks = 1;
+    plan.includes = Some(Limitation::OutdatedEvidence);
 
-        let Ok(Outcome::Violation { problem, .. }) = plan.explore(&mut |_| {}) else {
-            panic!("{limitation} does no harm");
-        };
-        assert!(problem.starts_with(property), "{limitation}: {problem}");
+    let Ok(Outcome::Violation { problem, .. }) = plan.explore(&mut |_| {}) else {
+        panic!("outdated evidence does no harm");
+    };
+    assert!(problem.starts_with("leader completeness"), "{problem}");
+}
+
+/// Two of the three disks may be empty at once, before or after the first election.
+#[test]
+fn a_majority_of_lost_disks_begins_no_second_history() {
+    for start in [Start::New, Start::FirstEntry] {
+        let mut plan = Plan::new(Limits { elections: 1, crashes: 0, ..Limits::SMALL });
+        plan.start = start;
+        plan.lost_disks = 2;
+        let outcome = plan.explore(&mut |_| {});
+        assert!(matches!(outcome, Ok(Outcome::Complete { .. })), "{plan}: {outcome:?}");
     }
 }

@@ -21,11 +21,6 @@ pub type Connect = Arc<dyn Fn(&[Member]) -> Vec<ClientEnd> + Send + Sync>;
 pub struct Directory {
     /// The initial membership, which applies until the first change. Leave it empty on a server
     /// that joins an existing group.
-    ///
-    /// **Also leave it empty on an initial member whose disk was replaced**, once the membership
-    /// has changed. Suppose that a group began with S0 alone and has grown since. With an empty
-    /// disk and this list, S0 would elect itself beside the real group, and entries would be lost.
-    /// The same holds for several servers with empty disks that are a majority of the list.
     pub first: Vec<Member>,
     /// Called at startup and after each change, with all current and former members. It runs under
     /// Raft's lock, so it must not block.

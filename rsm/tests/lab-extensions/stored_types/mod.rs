@@ -29,7 +29,7 @@ use tester::{Cluster, ClusterOptions, hosted};
 
 use crate::early_builds::{Name, single_entry};
 use crate::seeds::for_seeds;
-use crate::support::new_client_ends;
+use crate::support::{new_client_ends, new_disk};
 use chain::{TOO_DEEP, first, grown};
 use items::{Any, FIRST_LATE, Item, Late, Order, Sound, Status};
 
@@ -157,7 +157,7 @@ fn run_service<M: Service<Request = u64, Reply = usize>>(
 #[test]
 fn a_new_group_refuses_a_flawed_state_or_request() {
     for_seeds(1, |_| {
-        let disk = Persister::new();
+        let disk = new_disk();
         for refusal in [
             start(&disk, Snapshots::On, empty_shop::<Status>()).map(drop),
             start(&disk, Snapshots::On, ExactlyOnce::new(empty_shop::<Status>(), 10)).map(drop),
@@ -173,7 +173,7 @@ fn a_new_group_refuses_a_flawed_state_or_request() {
 #[test]
 fn a_build_that_cannot_read_the_log_leaves_it_to_the_one_that_can() {
     for_seeds(1, |_| {
-        let disk = Persister::new();
+        let disk = new_disk();
         let run_original_build = || {
             let rsm = start(&disk, Snapshots::Off, Echo(None::<u32>)).unwrap();
             labrt::sleep(Duration::from_secs(1));
@@ -214,7 +214,7 @@ fn a_refusal_names_the_type_of_the_user_and_no_wrapper() {
 
     fn refusal<Q: Item, R: Item>() -> String {
         let machine = ExactlyOnce::new(Unit::<Q, R>(PhantomData), 10);
-        start(&Persister::new(), Snapshots::On, machine).unwrap_err().to_string()
+        start(&new_disk(), Snapshots::On, machine).unwrap_err().to_string()
     }
 
     for_seeds(1, |_| {
@@ -247,8 +247,7 @@ fn a_clerk_names_the_request_type_that_it_cannot_encode() {
 #[test]
 fn a_request_that_would_be_misread_is_rejected() {
     for_seeds(1, |_| {
-        let rsm =
-            start(&Persister::new(), Snapshots::Off, Echo(None::<BTreeMap<Name, Status>>)).unwrap();
+        let rsm = start(&new_disk(), Snapshots::Off, Echo(None::<BTreeMap<Name, Status>>)).unwrap();
         let outcome = rsm.submit(single_entry(Status::Paid));
         assert!(matches!(outcome, Err(SubmitError::Encode(_))), "{outcome:?}");
         assert_eq!(rsm.submit(BTreeMap::new()), Ok(BTreeMap::new()));
@@ -263,12 +262,7 @@ fn a_request_that_would_be_misread_is_rejected() {
 fn a_skipped_snapshot_fails_a_simulated_test() {
     fn check<const COPIES: bool>() {
         let test = || {
-            run_service(
-                &Persister::new(),
-                Snapshots::On,
-                Shop::<Order, COPIES>(Vec::new()),
-                0..FULL_LOG,
-            )
+            run_service(&new_disk(), Snapshots::On, Shop::<Order, COPIES>(Vec::new()), 0..FULL_LOG)
         };
         let failure = sim::run(sim::Config::new(1), test).result.unwrap_err().to_string();
         for part in ["a snapshot of `lab_extensions::stored_types::Shop<", "`Order.memo`"] {
@@ -283,7 +277,7 @@ fn a_skipped_snapshot_fails_a_simulated_test() {
 #[test]
 fn existing_data_of_a_flawed_type_opens_and_keeps_its_log() {
     fn check<T: Item, const COPIES: bool>() {
-        let disk = Persister::new();
+        let disk = new_disk();
         let shop = || Shop::<T, COPIES>(Vec::new());
 
         // The group can begin with the flawed type only because it takes no snapshots yet.
@@ -307,7 +301,7 @@ fn a_service_keeps_its_log_when_a_later_state_cannot_be_read_back() {
 
     for_seeds(1, |_| {
         allow_skipped_snapshots();
-        let disk = Persister::new();
+        let disk = new_disk();
         run_service(&disk, Snapshots::On, empty_shop::<Late>(), 0..END);
         assert!(disk.snapshot_size() > 0, "the early states are fine");
         run_service(&disk, Snapshots::On, empty_shop::<Late>(), END..END + 1);
@@ -319,7 +313,7 @@ fn a_service_keeps_its_log_when_a_later_state_cannot_be_read_back() {
 fn any_machine_reads_back_its_first_snapshot() {
     for_seeds(1, |_| {
         allow_skipped_snapshots();
-        let disk = Persister::new();
+        let disk = new_disk();
         let rsm = start(&disk, Snapshots::On, empty_shop::<Late>()).unwrap();
         for number in FIRST_LATE..FIRST_LATE + FULL_LOG {
             assert!(rsm.submit(number).is_ok());
@@ -337,7 +331,7 @@ fn any_machine_reads_back_its_first_snapshot() {
 fn a_state_that_becomes_too_deep_keeps_its_log() {
     for_seeds(1, |_| {
         allow_skipped_snapshots();
-        let disk = Persister::new();
+        let disk = new_disk();
 
         // The second round restarts the server, which must still have all links.
         for lengths in [1..TOO_DEEP, TOO_DEEP..TOO_DEEP + 1] {
@@ -356,7 +350,7 @@ fn a_state_that_becomes_too_deep_keeps_its_log() {
 #[test]
 fn a_state_that_is_too_deep_can_be_upgraded() {
     for_seeds(1, |_| {
-        let disk = Persister::new();
+        let disk = new_disk();
         run_service(&disk, Snapshots::Off, first::Chain::default(), 0..TOO_DEEP as u64);
 
         let rsm =
@@ -374,7 +368,7 @@ fn a_state_that_is_too_deep_can_be_upgraded() {
 #[test]
 fn json_stores_a_type_that_is_refused_without_it() {
     for_seeds(1, |_| {
-        let disk = Persister::new();
+        let disk = new_disk();
         run_service(&disk, Snapshots::On, empty_shop::<Json<Any>>(), 0..FULL_LOG);
         run_service(&disk, Snapshots::On, empty_shop::<Json<Any>>(), FULL_LOG..FULL_LOG + 1);
         assert!(disk.snapshot_size() > 0);
@@ -412,7 +406,7 @@ fn a_hand_written_snapshot_repairs_an_existing_group() {
     }
 
     for_seeds(1, |_| {
-        let disk = Persister::new();
+        let disk = new_disk();
         run_service(&disk, Snapshots::Off, empty_shop::<Any>(), 0..10);
         run_service(&disk, Snapshots::On, Repaired(empty_shop()), 10..FULL_LOG);
         assert!(disk.snapshot_size() > 0);
@@ -427,7 +421,7 @@ fn a_hand_written_snapshot_repairs_an_existing_group() {
 #[test]
 fn a_machine_without_announcements_gets_no_first_entry() {
     for_seeds(1, |_| {
-        let disk = Persister::new();
+        let disk = new_disk();
         let rsm = start(&disk, Snapshots::Off, empty_shop::<Sound>()).unwrap();
         assert_eq!(rsm.submit(0), Ok(1));
         rsm.kill();
