@@ -9,6 +9,7 @@
 //! | `backlogs` | a server stops, or installs a snapshot, while many entries wait for its machine |
 //! | `callers` | every kind of call is made while servers stop in every way |
 //! | `idle_tasks` | work arrives just when a background task has run out of it |
+//! | `last_calls` | a call is alone, or the last in its queue, so nothing makes up for a mistake |
 //! | `moments` | single moments that the others reach too seldom |
 //!
 //! `servers`, `store` and `witness` are their fixture.
@@ -16,6 +17,7 @@
 mod backlogs;
 mod callers;
 mod idle_tasks;
+mod last_calls;
 mod moments;
 mod servers;
 mod store;
