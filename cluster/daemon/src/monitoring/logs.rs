@@ -53,6 +53,8 @@ impl Form {
 /// ones are dropped and counted.
 pub fn start(form: Form) {
     let mut builder = env_logger::Builder::new();
+    // Raft's advice for an empty disk is for programmers. A server gives operators its own.
+    builder.filter_module("raft::bootstrap", LevelFilter::Off);
     builder.filter_level(LevelFilter::Info).parse_default_env();
     builder.target(Target::Pipe(Box::new(queue::Writer))).format(move |out, record| {
         out.write_all(format_line(form, record.level(), record.target(), record.args()).as_bytes())
