@@ -15,6 +15,18 @@ use crate::sim;
 /// # Errors
 /// The message of the panic.
 pub fn contain<R>(origin: &dyn Display, body: impl FnOnce() -> R) -> Result<R, String> {
+    let outcome = catch(body);
+    if let Err(message) = &outcome {
+        log_panic(origin, message);
+    }
+    outcome
+}
+
+/// Like [`contain`], for a caller that reports the panic itself.
+///
+/// # Errors
+/// The message of the panic.
+pub fn catch<R>(body: impl FnOnce() -> R) -> Result<R, String> {
     if catches_nothing() {
         return Ok(body());
     }
@@ -22,7 +34,7 @@ pub fn contain<R>(origin: &dyn Display, body: impl FnOnce() -> R) -> Result<R, S
     // Only this closure is compiled for each caller.
     let mut body = Some(body);
     let mut result = None;
-    catch(origin, &mut || result = body.take().map(|body| body()))?;
+    catch_message(&mut || result = body.take().map(|body| body()))?;
     Ok(result.expect("the body has returned"))
 }
 
@@ -39,11 +51,13 @@ fn catches_nothing() -> bool {
     crate::is_simulated()
 }
 
-fn catch(origin: &dyn Display, body: &mut dyn FnMut()) -> Result<(), String> {
+fn catch_message(body: &mut dyn FnMut()) -> Result<(), String> {
     let Err(payload) = panic::catch_unwind(AssertUnwindSafe(body)) else { return Ok(()) };
     let message = sim::panic_text(&*payload).unwrap_or_else(|| "no message".to_owned());
     sim::drop_payload(payload);
-
-    log::error!(target: "panic", "{origin} has panicked: {message}");
     Err(message)
+}
+
+fn log_panic(origin: &dyn Display, message: &str) {
+    log::error!(target: "panic", "{origin} has panicked: {message}");
 }

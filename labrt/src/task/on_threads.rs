@@ -74,13 +74,11 @@ impl ThreadTask<'_> {
             let _listening = sink.enter();
             let _running = threads::Running::task(name, node.shared_name(), at, run);
             match body {
-                Body::Detached(body) => node.run_thread_task(live_task, || {
-                    // The panic hook has printed any panic. The thread returns to the pool.
-                    drop(panic::catch_unwind(AssertUnwindSafe(body)));
-                }),
+                Body::Detached(body) => node.run_thread_task(live_task, || survive_panic(body)),
                 Body::Joinable(body) => {
                     let deliver_result = node.run_thread_task(live_task, body);
-                    deliver_result();
+                    // This drops the result if nobody waits for it.
+                    survive_panic(deliver_result);
                 }
             }
         }));
@@ -89,6 +87,11 @@ impl ThreadTask<'_> {
         }
         started
     }
+}
+
+/// Runs `body`, and keeps the thread for the pool if that panics. The panic hook prints the panic.
+fn survive_panic(body: BoxedFn<()>) {
+    panic::catch_unwind(AssertUnwindSafe(body)).unwrap_or_else(sim::drop_payload);
 }
 
 /// A handle whose `join` immediately returns `error`.
@@ -100,6 +103,7 @@ fn failed_handle<T>(error: JoinError) -> JoinHandle<T> {
 
 fn panic_to_error(payload: Box<dyn std::any::Any + Send>) -> JoinError {
     let text = sim::panic_text(&*payload);
+    sim::drop_payload(payload);
     JoinError::Panicked(text.unwrap_or_else(|| "a panic without a message".to_owned()))
 }
 

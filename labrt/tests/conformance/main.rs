@@ -16,6 +16,7 @@ mod marks;
 mod net;
 mod nodes;
 mod oneshot;
+mod payloads;
 mod random;
 mod tasks;
 mod time;

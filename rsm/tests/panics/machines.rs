@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use labrt::channel;
 use rsm::{Rsm, StateMachine, SubmitError};
+use serde::{Deserialize, Serialize};
 
 use crate::fragile::{Fragile, Request, commit, start, start_all, start_alone};
-use crate::support::{TIMEOUT, assert_logged, new_group, wait_until};
+use crate::support::{Bomb, TIMEOUT, assert_logged, new_group, wait_until};
 
 /// Sends requests and asks for snapshots until the server has stopped because of `message`.
 #[track_caller]
@@ -24,6 +25,27 @@ fn a_panic_in_a_method_of_the_machine_stops_the_server() {
         let group = new_group(1);
         assert_stops(&start(&group.hosts()[0], Fragile::<0>::with_trap(trap)), trap);
     }
+}
+
+/// The second panic must not end the reader before it has stopped the server.
+#[test]
+fn a_panic_whose_payload_panics_too_stops_the_server() {
+    #[derive(Serialize, Deserialize)]
+    struct Throws;
+
+    impl StateMachine for Throws {
+        type Request = Request;
+        type Reply = ();
+
+        fn do_op(&mut self, _: Request) {}
+
+        fn copy_to_save(&self) -> Option<Throws> {
+            std::panic::panic_any(Bomb::new("Drop of a payload"))
+        }
+    }
+
+    let group = new_group(1);
+    assert_stops(&start(&group.hosts()[0], Throws), "the machine panicked: no message");
 }
 
 #[test]
