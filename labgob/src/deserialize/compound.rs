@@ -80,9 +80,11 @@ impl<'de> Collection<'_, 'de> {
             .and_then(|value| reader.count_if_empty(start).map(|()| value))
     }
 
+    /// The number of remaining elements, if a visitor may allocate memory for them. serde demands
+    /// that a hint is exact, so a longer collection has none.
     #[inline]
-    fn preallocated_elements(&self) -> usize {
-        self.remaining.min(PREALLOCATED_ELEMENTS_MAX) as usize
+    fn trusted_length(&self) -> Option<usize> {
+        (self.remaining <= PREALLOCATED_ELEMENTS_MAX).then_some(self.remaining as usize)
     }
 }
 
@@ -100,7 +102,7 @@ impl<'de> SeqAccess<'de> for Collection<'_, 'de> {
 
     #[inline]
     fn size_hint(&self) -> Option<usize> {
-        Some(self.preallocated_elements())
+        self.trusted_length()
     }
 }
 
@@ -119,7 +121,7 @@ impl<'de> MapAccess<'de> for Collection<'_, 'de> {
 
     #[inline]
     fn size_hint(&self) -> Option<usize> {
-        Some(self.preallocated_elements())
+        self.trusted_length()
     }
 }
 

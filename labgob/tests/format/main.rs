@@ -3,6 +3,7 @@
 // Values come back unchanged, with exactly the documented bytes.
 mod known_bytes;
 mod roundtrip;
+mod size_hints;
 mod stream;
 
 // Damaged or oversized input is an error.
