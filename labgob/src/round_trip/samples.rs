@@ -11,7 +11,6 @@
 //! the type accepts it. That is how a `Uuid` gets its 16 bytes and a recursive enum gets a leaf.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::candidates::{Candidates, Rejection};
 use super::generator::{Choice, Defaults, Effect, Generator, Site};
@@ -132,15 +131,14 @@ impl Search {
 
     /// Makes up one value and sends it on a round trip.
     fn make_sample(&mut self, generator: &mut Generator<'_>) -> Result<Sample, Rejection> {
-        // A type may panic at a value that its own program would never build.
-        let outcome = catch_unwind(AssertUnwindSafe(|| (self.try_sample)(generator)));
+        let outcome = crate::made_up::try_made_up(|| (self.try_sample)(generator));
         // Even a value without any choice takes time, so it counts as one.
         self.choices_made += generator.choices.len() + 1;
 
         let reason = match outcome {
-            Ok(Ok(sample)) => return Ok(sample),
-            Ok(Err(failure)) => failure.to_string(),
-            Err(_panic) => String::new(),
+            Some(Ok(sample)) => return Ok(sample),
+            Some(Err(failure)) => failure.to_string(),
+            None => String::new(), // it has panicked
         };
         Err(Rejection { site: generator.current_frame().site(), reason })
     }

@@ -17,6 +17,7 @@ use serde::de::{DeserializeSeed, Deserializer, Visitor};
 
 use super::collection::Collection;
 use super::path::{Path, Step};
+use super::state::Avoidable;
 use super::structure::kind;
 use super::walker::Walker;
 use super::{ANY_KIND, NOT_SELF_DESCRIBING, fillers};
@@ -206,10 +207,12 @@ impl<'de> Walker<'_, 'de> {
         path: Path,
         body: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
-        let before_attempt = self.state.checkpoint();
+        let opened = self.state.open_part(Avoidable::Optional(path));
         let value = body(self);
-        if value.is_err() {
-            self.state.record_rejection(path, before_attempt);
+        if value.is_ok() {
+            self.state.accept_part(opened);
+        } else {
+            self.state.reject_part(opened);
         }
         value
     }

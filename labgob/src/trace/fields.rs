@@ -15,7 +15,7 @@ use serde::de::value::StrDeserializer;
 use serde::de::{DeserializeSeed, IntoDeserializer, MapAccess, SeqAccess, Visitor};
 
 use super::path::Step;
-use super::state::Checkpoint;
+use super::state::{Avoidable, OpenPart};
 use super::walker::Walker;
 use crate::error::{Failure, Result};
 use crate::evolution::Definition;
@@ -30,7 +30,7 @@ impl<'de> Walker<'_, 'de> {
         visitor: V,
     ) -> Result<V::Value> {
         let count = self.expect_fields(definition);
-        let before_attempt = self.state.checkpoint();
+        let opened = self.open_if_exploring(Avoidable::Struct(self.path));
 
         let value = if self.state.passes_fields_by_name(self.path) {
             let indexes = self.fields_with_rejected_last(count);
@@ -42,11 +42,10 @@ impl<'de> Walker<'_, 'de> {
         };
 
         if value.is_ok() {
+            self.state.accept_part(opened);
             self.mark_all_parts_reached(Step::Field);
         }
-        value.map_err(|failure| {
-            self.record_struct_rejection(failure, definition, count, before_attempt)
-        })
+        value.map_err(|failure| self.record_struct_rejection(failure, definition, count, opened))
     }
 
     /// Passes the `count` elements of a tuple to `visitor`.
@@ -102,12 +101,9 @@ impl<'de> Walker<'_, 'de> {
         failure: Failure,
         definition: Definition,
         field_count: usize,
-        before_attempt: Checkpoint,
+        opened: OpenPart,
     ) -> Failure {
-        // If this attempt revealed nothing new, repeating it would fail in the same way.
-        if self.is_exploring() && !self.state.has_changed_since(before_attempt) {
-            self.state.switch_to_fields_by_name(self.path);
-        }
+        self.state.reject_part(opened);
 
         let failure = failure.in_older_struct(definition, field_count);
         let is_older_version = field_count < definition.parts.len();

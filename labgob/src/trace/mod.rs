@@ -30,7 +30,8 @@
 //!
 //! Some types reject made-up values, such as a port number that may not be 1. This ends a walk
 //! early. The next walk avoids the rejected path: it leaves an option empty, gives a sequence no
-//! element, takes another enum variant, or fills the other fields of the struct first.
+//! element, takes another enum variant, or fills the other fields of the struct first. A type that
+//! panics instead of returning an error gets the same walks, and so the same fingerprint.
 //!
 //! A rejection can still hide parts of the type, such as the values of a map whose keys are
 //! `Uuid`s, or the rest of a tuple. In that case a second, *thorough* round of walks follows, which
@@ -66,6 +67,7 @@ use crate::Fingerprint;
 use crate::depth::StackUse;
 use crate::error::Result;
 use crate::evolution::{AliasCounts, Definition, Version};
+use crate::made_up::try_made_up;
 use crate::names::Name;
 pub(crate) use hash::Hash;
 use state::TraceState;
@@ -186,8 +188,13 @@ fn run_round(walk: Walk, state: &mut TraceState<'_>) -> Hash {
     loop {
         let before_walk = state.checkpoint();
         state.start_walk();
-        if walk(Walker::root(state)).is_err() {
-            state.change_rejected_filler();
+        match try_made_up(|| walk(Walker::root(state))) {
+            Some(Ok(())) => {}
+            Some(Err(_)) => state.change_rejected_filler(),
+            None => {
+                state.reject_open_parts();
+                state.change_rejected_filler();
+            }
         }
         if !state.has_changed_since(before_walk) || state.is_out_of_requests() {
             return state.structure.hash_facts();

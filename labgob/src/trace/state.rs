@@ -41,6 +41,26 @@ pub(super) struct Checkpoint {
     changes: u64,
 }
 
+/// A part that later walks treat differently if no value of it can be built.
+#[derive(Clone, Copy)]
+pub(super) enum Avoidable {
+    /// Later walks leave it out, as they can a variant or the content of an `Option`.
+    Optional(Path),
+    /// Later walks pass the fields of this struct by name.
+    Struct(Path),
+    /// Later walks do the same, because this part is not being explored.
+    Unexplored,
+}
+
+/// A part that the current walk has entered and not yet left.
+#[derive(Clone, Copy)]
+pub(super) struct OpenPart {
+    part: Avoidable,
+    entered: Checkpoint,
+    /// The number of open parts around it.
+    depth: usize,
+}
+
 /// What the walks have found out about the type as a whole.
 #[derive(Default)]
 pub(super) struct Properties {
@@ -84,6 +104,9 @@ pub(super) struct TraceState<'de> {
     structs_by_name: BTreeSet<Path>,
     /// The made-up string or bytes (the *filler*) for each position that takes one.
     pub(super) fillers: FillerOffers,
+    /// The parts around the current position, outermost first. After a panic, they are the parts
+    /// that an error would have passed through.
+    open_parts: Vec<OpenPart>,
 
     // Progress. The top of this file explains the first two counters.
     changes: u64,
@@ -170,10 +193,42 @@ impl<'de> TraceState<'de> {
             .is_some_and(|latest| latest.discoveries_before == self.discoveries)
     }
 
+    /// Records that the walk begins to build a value of `part`.
+    pub(super) fn open_part(&mut self, part: Avoidable) -> OpenPart {
+        let opened = OpenPart { part, entered: self.checkpoint(), depth: self.open_parts.len() };
+        self.open_parts.push(opened);
+        opened
+    }
+
+    /// Records that a value of the part has been built.
+    pub(super) fn accept_part(&mut self, opened: OpenPart) {
+        self.open_parts.truncate(opened.depth);
+    }
+
+    /// Records that no value of the part could be built.
+    pub(super) fn reject_part(&mut self, OpenPart { part, entered, depth }: OpenPart) {
+        self.open_parts.truncate(depth);
+        match part {
+            Avoidable::Optional(path) => self.record_rejection(path, entered),
+            // If this attempt revealed nothing new, repeating it would fail in the same way.
+            Avoidable::Struct(path) if !self.has_changed_since(entered) => {
+                self.switch_to_fields_by_name(path);
+            }
+            Avoidable::Struct(_) | Avoidable::Unexplored => {}
+        }
+    }
+
+    /// Records after a panic what an error would have recorded on its way out.
+    pub(super) fn reject_open_parts(&mut self) {
+        while let Some(&innermost) = self.open_parts.last() {
+            self.reject_part(innermost);
+        }
+    }
+
     /// Records that the type rejected the made-up value at `path`, so that later walks avoid it. If
     /// the failed attempt still revealed something new, another attempt may get further, so nothing
     /// is recorded.
-    pub(super) fn record_rejection(&mut self, path: Path, before_attempt: Checkpoint) {
+    fn record_rejection(&mut self, path: Path, before_attempt: Checkpoint) {
         if !self.has_changed_since(before_attempt) && !self.is_still_rejected(path) {
             self.rejections.insert(path, Rejection { discoveries_before: self.discoveries });
             self.changes += 1;
@@ -181,7 +236,7 @@ impl<'de> TraceState<'de> {
     }
 
     /// Makes later walks pass the fields of the struct at `path` by name, which allows any order.
-    pub(super) fn switch_to_fields_by_name(&mut self, path: Path) {
+    fn switch_to_fields_by_name(&mut self, path: Path) {
         if self.structs_by_name.insert(path) {
             self.changes += 1;
         }

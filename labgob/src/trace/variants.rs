@@ -11,7 +11,7 @@ use serde::de::{DeserializeSeed, EnumAccess, IntoDeserializer, VariantAccess, Vi
 
 use super::hash::Hash;
 use super::path::{Path, Step};
-use super::state::Checkpoint;
+use super::state::{Avoidable, Checkpoint};
 use super::structure::kind;
 use super::walker::{Mode, Walker};
 use crate::error::{Failure, Result};
@@ -34,12 +34,16 @@ impl<'de> Walker<'_, 'de> {
         visitor: V,
     ) -> Result<V::Value> {
         let attempt = self.begin_attempt(definition)?;
+        let opened = self.open_if_exploring(Avoidable::Optional(attempt.path));
         let walker = self.enter_inline(attempt.path);
         let value =
             visitor.visit_enum(ChosenVariant { walker, definition, variant: attempt.variant });
         match value {
-            Ok(_) => self.record_variant_success(&attempt),
-            Err(_) => self.record_variant_failure(&attempt),
+            Ok(_) => {
+                self.state.accept_part(opened);
+                self.record_variant_success(&attempt);
+            }
+            Err(_) => self.state.reject_part(opened),
         }
         value
     }
@@ -103,13 +107,6 @@ impl<'de> Walker<'_, 'de> {
 
         if self.is_exploring() && !self.state.has_changed_since(attempt.start) {
             self.state.finish_variant(attempt.path);
-        }
-    }
-
-    /// Records that no value of the variant could be built, so that later walks try others.
-    fn record_variant_failure(&mut self, attempt: &Attempt) {
-        if self.is_exploring() {
-            self.state.record_rejection(attempt.path, attempt.start);
         }
     }
 }

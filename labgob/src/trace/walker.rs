@@ -10,7 +10,7 @@
 //! recorded and answered shapes the fingerprints of stored data, so it must never change.
 
 use super::path::{Path, Step};
-use super::state::TraceState;
+use super::state::{Avoidable, OpenPart, TraceState};
 use super::structure::{Request, kind};
 use super::{DEPTH_MAX, TypeName, fillers};
 use crate::bytes::Source;
@@ -201,6 +201,12 @@ impl<'s, 'de> Walker<'s, 'de> {
             return Err(Failure::end_of_walk());
         }
         Ok(())
+    }
+
+    /// Opens a part whose rejection counts only where it is being explored.
+    pub(super) fn open_if_exploring(&mut self, part: Avoidable) -> OpenPart {
+        let part = if self.is_exploring() { part } else { Avoidable::Unexplored };
+        self.state.open_part(part)
     }
 
     /// Records that the value at this position has `count` parts. If no walk reaches one of them,

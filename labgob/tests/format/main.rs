@@ -15,6 +15,7 @@ mod nesting;
 mod checked;
 mod fingerprints;
 mod flaws;
+mod panicking;
 
 // Stored values stay readable when their type grows.
 mod older;
