@@ -14,19 +14,20 @@ use labrt::Instant;
 use super::older_servers::OlderServers;
 use super::retry::{Attempts, Next};
 use super::servers::fails_on_every_server;
-use super::waiting::{FirstServer, Waiting};
+use super::waiting::{Effect, FirstServer, Waiting};
 use crate::client_end::AttemptOutcome;
 use crate::{Answered, CallError, ClientEnd, Encoded, Method, Servers, Unanswered};
 
 impl Servers {
-    /// [`ask_until`](Servers::ask_until) for a caller that blocks or polls.
+    /// [`ask_until`](Servers::ask_until) for a caller that blocks or polls. `decide` also learns
+    /// whether the request may take effect.
     #[doc(hidden)] // for rsm's clerk
     pub async fn ask_until_with<G: Method, R>(
         &self,
         waiting: Waiting,
         deadline: Instant,
         args: &G::Args,
-        decide: impl FnMut(G::Reply) -> Option<R>,
+        decide: impl FnMut(G::Reply, Effect) -> Option<R>,
     ) -> Result<Answered<R>, Unanswered> {
         let gives_up = |_, error: &CallError| fails_on_every_server(error);
         self.ask_with::<G, R>(FirstServer::Unconfirmed, waiting, deadline, args, decide, gives_up)
@@ -41,7 +42,7 @@ impl Servers {
         waiting: Waiting,
         deadline: Instant,
         args: &G::Args,
-        mut decide: impl FnMut(G::Reply) -> Option<R>,
+        mut decide: impl FnMut(G::Reply, Effect) -> Option<R>,
         mut gives_up: impl FnMut(usize, &CallError) -> bool,
     ) -> Result<Answered<R>, Unanswered> {
         let mut attempts = Attempts::new(self, deadline);
@@ -61,7 +62,9 @@ impl Servers {
                 self.ask_one::<G>(waiting, server, timeout, args, &mut older).await;
             guard.disarm();
 
-            let outcome = outcome.map(&mut decide);
+            let is_all_refused = attempts.is_first_try() && refusal.is_some();
+            let effect = if is_all_refused { Effect::Impossible } else { Effect::Possible };
+            let outcome = outcome.map(|reply| decide(reply, effect));
             self.track_silence(server, began, &outcome, refusal);
             if let Some(result) = self.conclude::<G, R>(&attempts, outcome, &mut gives_up) {
                 return result;
@@ -87,7 +90,7 @@ impl Servers {
         older: &mut OlderServers,
     ) -> AttemptOutcome<G> {
         let end = &self.ends[server];
-        let (mut outcome, refusal) = match waiting {
+        let mut attempt = match waiting {
             Waiting::Blocking => end.attempt::<G>(timeout, args),
             Waiting::Polled => match Encoded::<G>::new(args) {
                 Ok(encoded) => waiting.send(end, timeout, encoded).await,
@@ -96,11 +99,11 @@ impl Servers {
         };
 
         if let Some(converted) =
-            older.convert_or_replace_error::<G>(&self.ends, server, args, &mut outcome)
+            older.convert_or_replace_error::<G>(&self.ends, server, args, &mut attempt)
         {
-            (outcome, _) = waiting.send(end, timeout, converted).await;
+            attempt = waiting.send(end, timeout, converted).await;
         }
-        (outcome, refusal)
+        attempt
     }
 }
 

@@ -35,7 +35,7 @@ impl Servers {
     ) -> Result<Answered<R>, Unanswered> {
         // During a rolling upgrade, the first server that offers the method may not lead yet.
         let is_offered = AtomicBool::new(false); // a `Cell` would keep the future on one thread
-        let decide = |reply| {
+        let decide = |reply, _| {
             is_offered.store(true, Relaxed);
             decide(reply)
         };
@@ -50,7 +50,13 @@ impl Servers {
             let is_missing = servers_lacking > self.member_count() / 2 && !is_offered.load(Relaxed);
             fails_on_every_server(error) || is_missing
         };
-        self.ask_with::<G, R>(first_server, waiting, deadline, args, decide, gives_up).await
+        let answered =
+            self.ask_with::<G, R>(first_server, waiting, deadline, args, decide, gives_up);
+        match answered.await {
+            // The request is read-only, so earlier attempts do not matter.
+            Err(Unanswered::Rejected(CallError::Retry(error))) => Err(Unanswered::Rejected(*error)),
+            outcome => outcome,
+        }
     }
 
     /// The size of the group. A list may have spare ends for future members, which have no id until

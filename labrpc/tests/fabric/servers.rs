@@ -177,6 +177,28 @@ fn a_request_that_nobody_can_read_ends_the_call() {
     });
 }
 
+/// The first server may have executed the request, whatever the second one says about its copy.
+#[test]
+fn a_rejection_after_an_unanswered_attempt_promises_nothing() {
+    struct OtherTypes;
+    impl Transport for OtherTypes {
+        fn send(&self, _: Request, answer: Answer) {
+            let source = labgob::Error::TooLarge { limit: 1 };
+            answer.give(Err(CallError::Decode { what: "arguments", source }));
+        }
+    }
+
+    in_simulator(|| {
+        let network = Network::new();
+        let silent = enabled_end(&network, "end", "absent server");
+        let servers = Servers::new(vec![silent, ClientEnd::new(Arc::new(OtherTypes))]).unwrap();
+
+        let Err(Unanswered::Rejected(error)) = ask(&servers, NEVER, 7) else { panic!() };
+        assert_eq!(error.failure(), labrpc::Failure::Unknown, "{error}");
+        assert!(error.to_string().contains("use the same types"), "{error}");
+    });
+}
+
 #[test]
 fn an_empty_list_of_servers_is_rejected() {
     assert_eq!(Servers::new(Vec::new()).err(), Some(NoServers));

@@ -129,7 +129,7 @@ fn a_future_warns_of_a_dropped_network() {
 
         let deadline = labrt::now() + ms(4000);
         let call =
-            servers.ask_until_with::<Ask, _>(Waiting::Polled, deadline, &ANSWER, |reply| reply);
+            servers.ask_until_with::<Ask, _>(Waiting::Polled, deadline, &ANSWER, |reply, _| reply);
         assert!(block_on(call).is_err());
         assert!(
             WARNINGS.take().concat().contains("S0 cannot reply, because its network was dropped")

@@ -7,12 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrpc::CallError;
 use labrpc::transport::{Answer, Request, Transport};
 use labrt::Mutex;
 use labrt::channel::{Receiver, RecvTimeoutError};
 
-use super::gate::Gate;
+use super::gate::{Gate, fail_unsent};
 use crate::config::for_clients;
 use crate::membership::peer::Peer;
 use crate::membership::report;
@@ -102,7 +101,7 @@ impl Transport for Slot {
     fn send(&self, request: Request, answer: Answer) {
         match self.server_id() {
             Some(id) => self.servers.gate.send(id, request, answer),
-            None => answer.give(Err(CallError::NoReply)),
+            None => fail_unsent(answer),
         }
     }
 

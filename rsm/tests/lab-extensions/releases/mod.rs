@@ -120,7 +120,9 @@ fn roll_out(group: &Group, release: &Release) {
 fn check_new_request_is_rejected(client: &Client, release: &Release, stage: &str) {
     let Some(request) = &release.new_request else { return };
     let outcome = client.call(request.clone());
-    assert!(matches!(outcome, Err(CallError::Rejected(_))), "{stage}: {outcome:?}");
+    // An attempt gets no answer if its server is down, or if the network loses it.
+    let is_rejected = matches!(outcome, Err(CallError::Rejected(_) | CallError::RetryRejected(_)));
+    assert!(is_rejected, "{stage}: {outcome:?}");
 }
 
 fn wait_for_activation(build: usize, is_active: impl Fn() -> bool) {

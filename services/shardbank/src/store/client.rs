@@ -76,14 +76,20 @@ impl<C: Deref<Target = Clerk<Controller>>, G: Deref<Target = Clerk<Store>>> Clie
         ask: impl Fn(&G) -> Result<Option<T>, CallError>,
     ) -> Result<T, CallError> {
         let deadline = labrt::now() + TIMEOUT;
+        let mut has_timed_out = false;
         while labrt::now() < deadline {
             let owner = self.place(shard_of(key)).and_then(|place| self.group(place.owner));
             match owner.and_then(&ask) {
                 Ok(Some(reply)) => return Ok(reply),
-                // The shard is moving, or the controller or the group has not answered.
-                Ok(None) | Err(CallError::TimedOut) => labrt::sleep(PAUSE),
+                Ok(None) => {} // the shard is moving
+                Err(CallError::TimedOut) => has_timed_out = true,
+                // The try that has timed out may still take effect.
+                Err(CallError::Rejected(reason)) if has_timed_out => {
+                    return Err(CallError::RetryRejected(reason));
+                }
                 Err(error) => return Err(error),
             }
+            labrt::sleep(PAUSE);
         }
         Err(CallError::TimedOut)
     }
