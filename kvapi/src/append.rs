@@ -54,7 +54,8 @@ pub trait Clerk {
     ///
     /// # Errors
     /// * [`Error::Maybe`]: the write was executed once or not at all. The service had forgotten
-    ///   this client before it answered. That happens only after a very long outage.
+    ///   this client before it answered. That takes 65,536 requests of other clients, which a busy
+    ///   service executes within seconds.
     /// * [`Error::TooLarge`]: the key or the value is too long. Nothing has changed.
     fn put(&self, key: &str, value: &str) -> Result<(), Error> {
         self.put_until(NEVER, key, value)

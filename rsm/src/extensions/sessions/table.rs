@@ -331,7 +331,8 @@ impl Client {
     /// Opens or renews the session. `now` is a time that the service has reported; it may be out of
     /// date.
     pub fn open(&mut self, now: Stamp) {
-        self.last.opened = self.last.opened.max(now);
+        // An earlier time is always safe, and it is the right one after a restore from a backup.
+        self.last.opened = now;
     }
 
     /// The id of the next request. The client no longer waits for earlier ones.

@@ -71,10 +71,10 @@ impl<M: StateMachine> Rsm<M> {
     /// hardly ever releases the machine's lock, so that task responds itself after its next entry.
     pub(crate) fn respond_between_entries<G: Method>(
         &self,
-        read: fn(&M) -> G::Reply,
+        read: impl Fn(&M) -> G::Reply + Send + 'static,
         caller: Responder<G>,
     ) {
-        if let Some(reply) = self.try_with_machine(read) {
+        if let Some(reply) = self.try_with_machine(&read) {
             return caller.respond(&reply);
         }
 

@@ -1,0 +1,161 @@
+//! A clerk that outlives a restore from a backup has no request executed twice.
+//!
+//! The restore sets back the time by which sessions expire, so the clerk knows a time from the
+//! future. Each test then loses the reply to an addition, and cuts the clerk off until its session
+//! has expired. The retry must not pass for a new request.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use labrpc::{Group, LinkFaults};
+use labrt::{JoinHandle, Persister};
+use rsm::StateMachine;
+use rsm::exactly_once::{CallError, Clerk, Server, Service};
+use serde::{Deserialize, Serialize};
+
+use crate::seeds::for_seeds;
+
+#[derive(Default, Serialize, Deserialize)]
+struct Sum(u64);
+
+impl StateMachine for Sum {
+    type Request = u64;
+    type Reply = u64;
+
+    fn do_op(&mut self, more: u64) -> u64 {
+        self.0 += more;
+        self.0
+    }
+}
+
+impl Service for Sum {
+    const NAME: &'static str = "Sum";
+}
+
+/// An idle session expires after one to two times this many requests.
+const WINDOW: u64 = 20;
+
+/// The link of the clerk that outlives the restore.
+const LINK: &str = "client>S0";
+
+/// Long enough for an election, and for a clerk to repeat an attempt.
+const SETTLING_TIME: Duration = Duration::from_secs(5);
+
+/// A group of one server, with a backup that is several windows old.
+struct Fixture {
+    group: Group,
+    server: Server<Sum>,
+    backup: Persister,
+    survivor: Arc<Clerk<Sum>>,
+}
+
+fn start(group: &Group, persister: Persister) -> Server<Sum> {
+    let host = &group.hosts()[0];
+    let tuning = raft::Tuning::default();
+    let options =
+        rsm::Options { peers: host.peers(), me: 0, persister, max_raft_state: None, tuning };
+    let server = Server::start_with_window(options, Sum::default(), WINDOW).unwrap();
+    host.serve(server.services());
+    server
+}
+
+impl Fixture {
+    fn new() -> Fixture {
+        let group = Group::new(1);
+        let server = start(&group, group.hosts()[0].disk());
+        let survivor = Arc::new(Clerk::new(group.ends()).unwrap());
+        survivor.call(0).unwrap();
+
+        let backup = group.hosts()[0].disk().copy();
+        let fixture = Fixture { group, server, backup, survivor };
+        fixture.read_sum_repeatedly(5 * WINDOW);
+        labrt::sleep(SETTLING_TIME);
+        fixture.survivor.call(0).unwrap();
+        fixture
+    }
+
+    /// Sends this many requests through a new clerk, and returns the sum.
+    fn read_sum_repeatedly(&self, requests: u64) -> u64 {
+        let network = self.group.network();
+        let name = format!("other {}", labrt::random_u64());
+        let clerk = Clerk::<Sum>::new(vec![network.make_end(name.as_str()).unwrap()]).unwrap();
+        network.connect(name.as_str(), "S0").unwrap();
+        network.enable(name.as_str(), true).unwrap();
+
+        let mut sum = 0;
+        for _ in 0..requests {
+            sum = clerk.call(0).unwrap();
+        }
+        sum
+    }
+
+    fn restore(&mut self) {
+        self.group.hosts()[0].stop_serving();
+        self.server.kill();
+        self.server = start(&self.group, self.backup.copy());
+    }
+
+    /// Begins to add 1. The clerk must have made a call just now, so that it sends this at once.
+    fn add_without_reply(&self) -> JoinHandle<Result<u64, CallError>> {
+        let cut_replies = LinkFaults { cut_replies: true, ..LinkFaults::default() };
+        self.group.network().set_link(LINK, cut_replies).unwrap();
+        let survivor = Arc::clone(&self.survivor);
+        let call = labrt::spawn(move || survivor.call(1));
+        labrt::sleep(SETTLING_TIME);
+        call
+    }
+
+    /// Cuts the clerk off until its session has expired, and then repairs its link.
+    fn expire_session(&self) {
+        let network = self.group.network();
+        network.enable(LINK, false).unwrap();
+        self.read_sum_repeatedly(3 * WINDOW);
+        network.set_link(LINK, LinkFaults::default()).unwrap();
+        network.enable(LINK, true).unwrap();
+    }
+}
+
+#[test]
+fn a_call_after_a_restore_is_executed_once() {
+    for_seeds(3, |_| {
+        let mut fixture = Fixture::new();
+        fixture.restore();
+        labrt::sleep(SETTLING_TIME);
+        assert_eq!(fixture.survivor.call(0), Ok(0));
+
+        let call = fixture.add_without_reply();
+        fixture.expire_session();
+        assert_eq!(call.join().unwrap(), Err(CallError::Unknown));
+        assert_eq!(fixture.read_sum_repeatedly(1), 1);
+    });
+}
+
+#[test]
+fn a_call_during_a_restore_is_not_executed_twice() {
+    for_seeds(3, |_| {
+        let mut fixture = Fixture::new();
+        let call = fixture.add_without_reply();
+        fixture.restore();
+        labrt::sleep(SETTLING_TIME);
+
+        // The first execution is lost with all else after the backup, and the retries are refused.
+        fixture.expire_session();
+        assert_eq!(call.join().unwrap(), Err(CallError::Unknown));
+        assert_eq!(fixture.read_sum_repeatedly(1), 0);
+        assert_eq!(fixture.survivor.call(1), Ok(1), "the clerk's next call");
+    });
+}
+
+/// A restarted server lags behind the time that it has reported, until it has replayed its log.
+#[test]
+fn a_call_during_a_restart_gets_its_reply() {
+    for_seeds(10, |_| {
+        let mut fixture = Fixture::new();
+        let call = fixture.add_without_reply();
+        fixture.backup = fixture.group.hosts()[0].disk().copy();
+        fixture.restore();
+
+        fixture.group.network().set_link(LINK, LinkFaults::default()).unwrap();
+        assert_eq!(call.join().unwrap(), Ok(1));
+    });
+}
