@@ -17,6 +17,7 @@ pub(crate) trait Executing: Send + Sync {
     fn executed_index(&self) -> Index;
     fn longest_backlog(&self) -> Duration;
     fn machine_activity(&self) -> Option<(u64, &'static str)>;
+    fn background_snapshot(&self) -> Option<Index>;
     fn is_stopped(&self) -> bool;
 }
 
@@ -31,6 +32,10 @@ impl<R: Running> Executing for R {
 
     fn machine_activity(&self) -> Option<(u64, &'static str)> {
         self.rsm().machine_activity()
+    }
+
+    fn background_snapshot(&self) -> Option<Index> {
+        self.rsm().background_snapshot()
     }
 
     fn is_stopped(&self) -> bool {

@@ -3,6 +3,10 @@
 //! A leader with such a machine serves nobody, although Raft works and nothing lags. It keeps its
 //! leadership, because a client would repeat an endless query at the next leader. And it stays
 //! alive for `/livez`, so that no orchestrator kills a server during a long snapshot.
+//!
+//! A snapshot that is encoded from a copy does not hold the machine, but the log grows until it
+//! ends. It is only logged, because the server still serves, and because all servers take their
+//! snapshots at about the same time, so none would be ready.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -10,6 +14,7 @@ use std::time::Duration;
 
 use labrt::Instant;
 use log::{info, warn};
+use raft::Index;
 
 use super::machine::Executing;
 
@@ -35,6 +40,13 @@ struct Use {
     is_reported: bool,
 }
 
+/// A snapshot in the background, as it has been seen at every poll since `began`.
+struct Encoding {
+    index: Index,
+    began: Instant,
+    is_reported: bool,
+}
+
 impl StuckWatch {
     /// Starts a task that watches until the server stops. The server's other periodic work would
     /// not do, because it may wait for the machine itself.
@@ -53,11 +65,13 @@ impl StuckWatch {
 
 fn watch(server: &Weak<dyn Executing>, stuck_use: &AtomicU64) {
     let mut current: Option<Use> = None;
+    let mut encoding = None;
     loop {
         labrt::sleep(POLL_INTERVAL);
         let Some(server) = server.upgrade().filter(|server| !server.is_stopped()) else { return };
-        let activity = server.machine_activity();
+        poll_background_snapshot(&*server, &mut encoding);
 
+        let activity = server.machine_activity();
         let ended =
             current.take_if(|used| activity.is_none_or(|(number, _)| number != used.number));
         if let Some(ended) = ended.filter(|ended| ended.is_reported) {
@@ -80,5 +94,30 @@ fn watch(server: &Weak<dyn Executing>, stuck_use: &AtomicU64) {
                 server.executed_index()
             );
         }
+    }
+}
+
+/// Logs a snapshot in the background that takes too long, and its end. `current` is the one that
+/// the previous poll has seen.
+fn poll_background_snapshot(server: &dyn Executing, current: &mut Option<Encoding>) {
+    let index = server.background_snapshot();
+    let ended = current.take_if(|encoding| index != Some(encoding.index));
+    if let Some(ended) = ended.filter(|ended| ended.is_reported) {
+        let seconds = ended.began.elapsed().as_secs();
+        info!(target: "server", "the snapshot in the background has ended, after {seconds} s");
+    }
+
+    let Some(index) = index else { return };
+    let began = labrt::now();
+    let encoding = current.get_or_insert(Encoding { index, began, is_reported: false });
+    if !encoding.is_reported && encoding.began.elapsed() >= STUCK_AFTER {
+        encoding.is_reported = true;
+        warn!(
+            target: "server",
+            "a snapshot in the background has been busy for {} s with the state at entry {index}. \
+             This server still serves, but its log grows until that ends (see \
+             docs/servers/repair.md)",
+            STUCK_AFTER.as_secs()
+        );
     }
 }

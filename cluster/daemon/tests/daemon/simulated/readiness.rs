@@ -10,6 +10,7 @@ use daemon::App;
 use labrt::files::Folder as _;
 use labrt::sim;
 use labrt::sim::Stalls;
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::fixture::{
     ALL, Cluster, PLAIN, PlainSum, Program, SLOW, SLOW_REQUEST_TIME, STUCK, STUCK_REQUEST_TIME,
@@ -221,6 +222,59 @@ fn a_stuck_machine_is_named_and_its_server_is_alive_but_not_ready() {
         assert_eq!(call.join().unwrap(), Ok(1));
         ALL.iter().copied().for_each(assert_ready);
         assert_no_warning();
+    });
+}
+
+/// A sum whose copies take long to encode.
+#[derive(Default, Serialize, Deserialize)]
+struct SlowCopies {
+    sum: u64,
+    #[serde(serialize_with = "delay_copy")]
+    is_copy: bool,
+}
+
+fn delay_copy<S: Serializer>(is_copy: &bool, serializer: S) -> Result<S::Ok, S::Error> {
+    // Samples of the type are encoded too, and may claim to be copies.
+    if *is_copy && !labgob::is_trying_made_up_values() {
+        labrt::sleep(STUCK_REQUEST_TIME);
+    }
+    serializer.serialize_bool(false)
+}
+
+impl rsm::StateMachine for SlowCopies {
+    type Request = (u64, String);
+    type Reply = u64;
+
+    fn do_op(&mut self, (more, _): (u64, String)) -> u64 {
+        self.sum += more;
+        self.sum
+    }
+
+    fn copy_to_save(&self) -> Option<SlowCopies> {
+        Some(SlowCopies { sum: self.sum, is_copy: self.sum > 0 })
+    }
+}
+
+impl rsm::exactly_once::Service for SlowCopies {
+    const NAME: &'static str = "Sum";
+}
+
+#[test]
+fn a_stuck_snapshot_in_the_background_is_named_and_its_server_serves() {
+    const SLOW_COPIES: Program =
+        |line, process| App::plain(SlowCopies::default()).run(arguments(line), process);
+    simulate_once(SLOW_COPIES, |cluster| {
+        cluster.serve_all(ALL, &format!("--cluster {} --log-bytes 10000", member_list(ALL)));
+        ALL.iter().copied().for_each(wait_until_ready);
+        capture_warnings("snapshot in the background");
+        assert_eq!(connect(ALL).call((1, "x".repeat(20_000))), Ok(1));
+
+        labrt::sleep(Duration::from_millis(9500));
+        assert_no_warning();
+        labrt::sleep(Duration::from_millis(1500));
+        assert_warned("has been busy for 10 s with the state at entry");
+        ALL.iter().copied().for_each(assert_ready);
+        assert_eq!(cluster.add(ALL, 1), 2);
     });
 }
 
