@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use crate::shard::{ConfigNum, ShardId};
 
 /// The approximate size of a chunk, in bytes of keys and values. A chunk ends with the entry that
-/// reaches this size.
+/// reaches this size. An entry that reaches it alone gets a chunk of its own, because the largest
+/// one leaves no room for others in a request.
 pub const CHUNK_BYTES: usize = 1 << 20;
 
 /// Some entries of a shard, in the order of their keys.
@@ -51,10 +52,15 @@ impl Chunk {
         let mut entries = Vec::new();
         let mut bytes = 0;
         while bytes < CHUNK_BYTES
-            && let Some((key, value, version)) = rest.next()
+            && let Some(&(key, value, version)) = rest.peek()
         {
-            bytes += key.len() + value.len();
+            let entry_bytes = key.len() + value.len();
+            if entry_bytes >= CHUNK_BYTES && !entries.is_empty() {
+                break;
+            }
+            bytes += entry_bytes;
             entries.push((key.to_owned(), value.to_owned(), version));
+            rest.next();
         }
         Chunk { number, entries, is_last: rest.peek().is_none() }
     }

@@ -134,9 +134,7 @@ impl<'a> PhaseRunner<'a, '_> {
             let chunk = match source {
                 Source::Unassigned => Chunk::empty(),
                 Source::Lost => Chunk::lost(),
-                Source::Group { servers } => {
-                    self.call_group(from, servers, shard, |clerk| copy_chunk(clerk, &cursor))?
-                }
+                Source::Group { servers } => self.copy_chunk(from, servers, &cursor)?,
             };
             cursor.after = chunk.entries.last().map(|(key, ..)| key.clone());
             cursor.number += 1;
@@ -148,6 +146,19 @@ impl<'a> PhaseRunner<'a, '_> {
                 return Ok(());
             }
         }
+    }
+
+    /// Gets a chunk of a shard from group `gid`, which has frozen it.
+    fn copy_chunk(
+        &mut self,
+        gid: Gid,
+        servers: &[String],
+        args: &CopyArgs,
+    ) -> Result<Chunk, Interruption> {
+        if let Ok(Ok(chunk)) = self.clerks.for_group(gid, servers).copy_shard(STEP_LIMIT, args) {
+            return Ok(chunk);
+        }
+        self.call_group(gid, servers, args.shard, |clerk| copy_chunk_again(clerk, args))
     }
 
     /// Thaws every shard that the change to `withdrawn` may have frozen.
@@ -202,17 +213,14 @@ impl<'a> PhaseRunner<'a, '_> {
     }
 }
 
-/// Asks a group for a chunk of a shard that it has frozen.
-fn copy_chunk(clerk: &GroupClerk, args: &CopyArgs) -> Decided<Chunk> {
-    if let Ok(answer) = clerk.copy_shard(STEP_LIMIT, args) {
-        return Ok(answer);
-    }
-
+/// Repeats a Copy that has not been answered.
+fn copy_chunk_again(clerk: &GroupClerk, args: &CopyArgs) -> Decided<Chunk> {
     // The group may have restarted. It then executes its log again only when it commits a new entry
-    // (§5.4.2 of the Raft paper), and a Copy adds none. Repeating the Freeze adds one, so that the
-    // caller's next attempt can succeed.
+    // (§5.4.2 of the Raft paper), and a Copy adds none. Repeating the Freeze adds one.
     match clerk.freeze_shard(STEP_LIMIT, args.shard, args.num)? {
-        Ok(()) => Err(Unanswered),
+        // Or the chunk is large. A server that has just answered is worth a long wait, and its link
+        // is no longer busy with the earlier reply.
+        Ok(()) => clerk.copy_large_chunk(STEP_LIMIT, args),
         Err(rejection) => Ok(Err(rejection)),
     }
 }

@@ -6,10 +6,11 @@
 //! ```text
 //!                begin            advance              advance                advance
 //!   current n-1 ───────▶ Asking ─────────▶ Freezing ─────────▶ Installing ─────────▶ current n
-//!        ▲                 │                  │
-//!        └─── withdraw ────┘                  │ withdraw
-//!                                             ▼         advance
-//!                                        Withdrawing ───────────▶ current n+1, owners as in n-1
+//!                          │                  │ withdraw
+//!                          │                  ▼         advance
+//!                          │             Withdrawing ───────────▶ current n+1, owners as in n-1
+//!                          │                                          ▲
+//!                          └───────────────── withdraw ───────────────┘
 //! ```
 //! The methods do no I/O. Each returns a changed copy for the controller to store, or `None` if its
 //! transition does not apply, for example because another controller has already made it.
@@ -158,11 +159,12 @@ impl Record {
     /// `None` if no change can be withdrawn.
     pub(crate) fn withdraw(&self) -> Option<Record> {
         let Next { config, phase, .. } = self.next.as_ref()?;
+        // The number is higher, so that late requests of the withdrawn change are rejected, and so
+        // that a controller which has missed the reply to its Put cannot begin that change again.
+        let restored = self.current.renumbered(config.num().next());
         match phase {
-            Phase::Asking => Some(Record { next: None, ..self.clone() }),
+            Phase::Asking => Some(Record { current: restored, next: None, ..self.clone() }),
             Phase::Freezing => {
-                // The number is higher, so that late requests of the withdrawn change are rejected.
-                let restored = self.current.renumbered(config.num().next());
                 Some(self.with_next(restored, Phase::Withdrawing { change: config.clone() }))
             }
             Phase::Installing | Phase::Withdrawing { .. } => None,

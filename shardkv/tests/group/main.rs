@@ -6,6 +6,7 @@
 
 #[path = "../../../rsm/tests/lab-extensions/load.rs"]
 mod load;
+mod moves;
 mod overload;
 mod restarts_under_load;
 #[path = "../../../raft/tests/disk/same_disk.rs"]
