@@ -104,7 +104,8 @@ pub trait Queries: Service {
     /// No request is executed meanwhile, so keep it short.
     ///
     /// If it panics, a real server logs that, rejects the call and keeps running. In a simulation,
-    /// the panic fails the run.
+    /// the panic fails the run. So change nothing here, not even a cache behind a lock: the panic
+    /// would leave that half changed or poisoned, and the next request could stop the server.
     fn query(&self, query: &Self::Query) -> Option<Self::Answer>;
 
     /// How many of the clients that are waiting on this query get the answer. By default, all of

@@ -1,6 +1,6 @@
 //! Turns a panic in a query into the rejection of that call.
 //!
-//! A query cannot have changed the state, so its server can go on. If the server stopped, the clerk
+//! A query must not change the state, so its server can go on. If the server stopped, the clerk
 //! would repeat the query at each new leader, until no majority was left.
 
 use std::cell::Cell;
