@@ -12,7 +12,7 @@ use daemon::health::still_serves;
 use serde_json::Value;
 
 use super::http::{Connection, Response};
-use super::{Client, Error, describe_io_error, rustls_error};
+use super::{Client, Error, error_before_sending};
 
 /// How long a server has to pass the health check that precedes a request. This is longer than an
 /// election, and than the four round trips that the check can take on the longest supported links.
@@ -28,10 +28,7 @@ impl Client {
 
         let server = self.server().to_owned();
         let (connection, health) =
-            self.fetch_health().map_err(|error| match rustls_error(&error) {
-                Some(problem) => Error::Rejected(format!("{server}: {problem}")),
-                None => Error::Unavailable(describe_io_error(&server, &error)),
-            })?;
+            self.fetch_health().map_err(|error| error_before_sending(&server, &error))?;
 
         if health.status == 400 {
             // For example, the port accepts only TLS.

@@ -90,6 +90,11 @@ impl Connection {
         Ok(Connection { tcp, stream: BufReader::new(Box::new(stream)) })
     }
 
+    /// Completes the TLS handshake, if one is due.
+    pub(super) fn finish_handshake(&mut self) -> io::Result<()> {
+        self.stream.get_mut().flush()
+    }
+
     pub(super) fn set_read_timeout(&self, timeout: Duration) -> io::Result<()> {
         self.tcp.set_read_timeout(Some(timeout))
     }

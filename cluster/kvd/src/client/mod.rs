@@ -140,6 +140,8 @@ impl Client {
             None => self.connect().map_err(unavailable)?,
         };
 
+        connection.finish_handshake().map_err(|error| error_before_sending(&server, &error))?;
+
         // A large request may still be in the system's buffers when the wait for its answer begins.
         let is_large = request.len() > LARGE_REQUEST_BYTES;
         if is_large {
@@ -193,17 +195,30 @@ fn interpret_response(server: &str, response: Response) -> Result<Value, Error> 
         (503, _) if text.starts_with("kvd: ") => {
             Err(Error::Unavailable(format!("{server}: {text}")))
         }
+        // etcd and proxies give these for a request that they have cancelled, perhaps too late.
+        (408 | 499, _) => Err(Error::Unknown(format!("{server}: {text}"))),
         (400..=499 | 501, _) => Err(Error::Rejected(text)),
         _ => Err(Error::Unknown(format!("{server}: {text}"))),
+    }
+}
+
+/// Classifies a connection error at a time when the request has not been sent.
+fn error_before_sending(server: &str, error: &io::Error) -> Error {
+    match rustls_error(error) {
+        Some(problem) => Error::Rejected(format!("{server}: {problem}")),
+        None => Error::Unavailable(describe_io_error(server, error)),
     }
 }
 
 /// Classifies a connection error at a time when the server may have received the request.
 fn error_after_sending(server: &str, error: &io::Error) -> Error {
     match rustls_error(error) {
-        // The handshake has failed, or the server has rejected the certificate after it.
-        Some(problem) => Error::Rejected(format!("{server}: {problem}")),
-        None => Error::Unknown(describe_io_error(server, error)),
+        // The server has refused what it has received, such as the certificate. Any other error of
+        // TLS may be a damaged reply.
+        Some(problem @ rustls::Error::AlertReceived(_)) => {
+            Error::Rejected(format!("{server}: {problem}"))
+        }
+        _ => Error::Unknown(describe_io_error(server, error)),
     }
 }
 
@@ -254,4 +269,23 @@ pub fn bytes(value: &Value) -> Vec<u8> {
 /// The number in a field of an answer; 0 if the field is missing, as in protobuf's JSON.
 pub fn number(value: &Value) -> u64 {
     value.as_str().and_then(|text| text.parse().ok()).or_else(|| value.as_u64()).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_damaged_reply_leaves_the_outcome_open() {
+        let damaged = io::Error::new(io::ErrorKind::InvalidData, rustls::Error::DecryptError);
+        assert!(matches!(error_after_sending("server", &damaged), Error::Unknown(_)));
+    }
+
+    #[test]
+    fn a_cancelled_request_leaves_the_outcome_open() {
+        for status in [408, 499] {
+            let response = Response { status, body: b"context canceled".into(), closes: false };
+            assert!(matches!(interpret_response("server", response), Err(Error::Unknown(_))));
+        }
+    }
 }
