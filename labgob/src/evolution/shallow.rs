@@ -79,8 +79,7 @@ pub(super) fn read_shallow(
 }
 
 /// Whether `encoded` has a shallow fingerprint and also fits a version of `T` with fewer fields.
-/// Release 0.1.5 refuses such a value even if the current version of `T` fits, so avoid sending
-/// such values to that release.
+/// Such a value becomes unreadable once `T` grows, so avoid storing one.
 #[doc(hidden)]
 pub fn is_ambiguous<T: DeserializeOwned + 'static>(encoded: &[u8]) -> bool {
     let type_info = TypeInfo::of::<T>();
