@@ -52,8 +52,7 @@
 //! keeps its number, and with it the protection against late copies.
 //!
 //! A release is a copy of the last request, with the number 0 and a time that no session can have.
-//! Servers of all versions can decode that, never execute it, and count it alike. Those before
-//! 0.1.9 merely keep the reply, on which no decision depends, so a mixed group cannot diverge.
+//! So it needs no type of its own, and is never executed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
