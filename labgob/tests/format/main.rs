@@ -3,6 +3,7 @@
 // Values come back unchanged, with exactly the documented bytes.
 mod known_bytes;
 mod roundtrip;
+mod size_hints;
 mod stream;
 
 // Damaged or oversized input is an error.
@@ -14,6 +15,7 @@ mod nesting;
 mod checked;
 mod fingerprints;
 mod flaws;
+mod panicking;
 
 // Stored values stay readable when their type grows.
 mod older;

@@ -120,7 +120,9 @@ fn roll_out(group: &Group, release: &Release) {
 fn check_new_request_is_rejected(client: &Client, release: &Release, stage: &str) {
     let Some(request) = &release.new_request else { return };
     let outcome = client.call(request.clone());
-    assert!(matches!(outcome, Err(CallError::Rejected(_))), "{stage}: {outcome:?}");
+    // An attempt gets no answer if its server is down, or if the network loses it.
+    let is_rejected = matches!(outcome, Err(CallError::Rejected(_) | CallError::RetryRejected(_)));
+    assert!(is_rejected, "{stage}: {outcome:?}");
 }
 
 fn wait_for_activation(build: usize, is_active: impl Fn() -> bool) {
@@ -171,6 +173,40 @@ fn a_new_request_that_waits_for_an_absent_member_delays_no_other() {
             panic!("a new request is not rejected, although S2 is down")
         };
         assert_eq!(why, "server 3 cannot execute this request yet: it does not answer");
+        group.cluster.cleanup();
+    });
+}
+
+/// Otherwise the first use of the new request would reset the new fields, perhaps weeks after they
+/// came into use. The old request may arrive at any time after a failed attempt to activate.
+#[test]
+fn one_old_request_activates_a_build_that_adds_a_request() {
+    for_seeds_or_given!(6, |_| {
+        let is_reliable = true;
+        let group = Group::new(is_reliable);
+        let client = group.client();
+        client.call(Request::Old).unwrap();
+
+        // The leader's first attempt fails, because S2 is down. It waits a second for the answer.
+        let build = 2;
+        group.stop_all();
+        for server in [0, 1] {
+            group.start(server, build);
+        }
+        client.call(Request::Old).unwrap();
+        labrt::sleep(Duration::from_millis(random_range(1000..2500)));
+
+        // The rollout ends, and a single request follows.
+        group.start(2, build);
+        client.call(Request::Old).unwrap();
+        labrt::sleep(PROGRESS_TIME);
+
+        // The new fields must count both of these requests, and must not be reset.
+        let expected: Vec<u64> =
+            group.check_agreement().counters.iter().map(|count| count + 2).collect();
+        client.call(Request::Old).unwrap();
+        client.call(Request::Third).unwrap();
+        assert_eq!(group.check_agreement().counters, expected);
         group.cluster.cleanup();
     });
 }
