@@ -145,7 +145,7 @@ impl<'r, M: Readable> Converter<'_, 'r, M> {
         } else if record.key.is_none() && self.has_keys {
             Err(Problem::MissingField { name: "key" })
         } else {
-            Ok((record.key.as_ref(), if record.value.is_missing() { NIL } else { &record.value }))
+            Ok((record.key.as_ref(), &record.value))
         }
     }
 
@@ -331,9 +331,6 @@ fn implied_answer<'r, M: Readable>(
     let is_read = is_read::<M>(record);
     if !record.is_single_object() {
         return if is_read { Err(Problem::MissingField { name: "value" }) } else { Ok(NIL) };
-    }
-    if is_read && record.value.is_missing() {
-        return Err(Problem::MissingField { name: "out_value" });
     }
 
     // A JSON line without `out_value` may have its answer in `value`, because Jepsen uses that one

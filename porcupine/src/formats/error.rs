@@ -31,9 +31,6 @@ impl Error {
 #[non_exhaustive]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
-    /// The file begins with a byte-order mark. The readers accept it, and no longer report this.
-    #[error("the file begins with a byte-order mark; save it as UTF-8 without one")]
-    ByteOrderMark,
     /// The line is neither valid JSON nor valid EDN, or has a fault that no other variant covers.
     #[error("{0}")]
     Syntax(String),
@@ -43,7 +40,13 @@ pub enum Problem {
     /// The file is Jepsen's `results.edn`, and not a history.
     #[error("these are results; the operations are in history.edn beside them")]
     Results,
-    /// A field seems to replace a standard one. `nearest` is the name that was probably meant.
+    /// An operation in JSON has fields that the format lacks, and that the
+    /// [`Dialect`](super::Dialect) does not ignore. `nearest` is the name that was probably meant
+    /// by the first.
+    #[error("{}", describe_custom_fields(.names, .nearest.as_deref()))]
+    CustomFields { names: Vec<String>, nearest: Option<String> },
+    /// A field of Jepsen's event seems to replace a standard one. `nearest` is the name that was
+    /// probably meant.
     #[error("unknown field `{name}`{}", did_you_mean(.nearest.as_deref()))]
     UnknownField { name: String, nearest: Option<String> },
     #[error("missing field `{name}`")]
@@ -98,6 +101,22 @@ pub(super) fn wrong_value(
 pub(super) fn not_a(expected: &'static str, found: &str) -> Problem {
     let first_line = found.trim().lines().next().unwrap_or_default();
     Problem::NotA { expected, found: first_line.chars().take(MAX_QUOTED_CHARS).collect() }
+}
+
+/// Names the first field, and says how to accept all of them.
+fn describe_custom_fields(names: &[String], nearest: Option<&str>) -> String {
+    let first_name = short_line(names.first().map_or("", String::as_str));
+    let end_of_sentence = if nearest.is_some() { did_you_mean(nearest) } else { ".".to_owned() };
+
+    let list = names.join(",");
+    let is_one_word = list.chars().all(|letter| letter.is_alphanumeric() || "_-.,".contains(letter));
+    let quote = if is_one_word { "" } else { "'" };
+    format!(
+        "unknown field `{first_name}`{end_of_sentence} The outcome of a call belongs in `err`, its \
+         key in `key`, and its answer in `out_value`. Move data that cannot change the verdict \
+         into `meta`, or skip it with --ignore {quote}{}{quote}",
+        short_line(&list)
+    )
 }
 
 fn did_you_mean(nearest: Option<&str>) -> String {

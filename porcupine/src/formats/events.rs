@@ -14,8 +14,8 @@ use super::error::{not_a, wrong_value};
 use super::event_order::put_in_order;
 use super::notes::{Notes, UNUSED_ANSWERS};
 use super::numbering::{Scale, client_numbers};
-use super::record::{EVENT_ON_LINE_OF_CALL, Renames};
-use super::{Error, Outcome, Problem, Record, Records, Unit, Value};
+use super::record::EVENT_ON_LINE_OF_CALL;
+use super::{Dialect, Error, Outcome, Problem, Record, Records, Unit, Value};
 
 /// The `:type` of an event.
 #[derive(Clone, Copy, PartialEq)]
@@ -154,7 +154,7 @@ fn is_other_argument(called: &Value, answered: &Value) -> bool {
 /// Converts the events of a file, given in the order of its lines, into one record for each call.
 pub(super) fn into_records(
     mut events: Vec<Event>,
-    renames: &Renames,
+    dialect: &Dialect,
     notes: &mut Notes,
 ) -> Result<Records, Error> {
     for event in events.iter().filter(|event| event.is_from_nemesis()) {
@@ -163,14 +163,14 @@ pub(super) fn into_records(
     events.retain(|event| !event.is_from_nemesis());
 
     let unit = put_in_order(&mut events, notes)?;
-    Ok(Records { records: pair_up(events, unit, renames, notes)?, unit })
+    Ok(Records { records: pair_up(events, unit, dialect, notes)?, unit })
 }
 
 /// Matches returns with their calls.
 fn pair_up(
     events: Vec<Event>,
     unit: Unit,
-    renames: &Renames,
+    dialect: &Dialect,
     notes: &mut Notes,
 ) -> Result<Vec<Record>, Error> {
     let scale = Scale::for_times(events.iter().filter_map(|event| event.time));
@@ -180,7 +180,7 @@ fn pair_up(
             (Unit::Nanoseconds, Some(time)) => scale.convert(time).unwrap_or(position),
             _ => position,
         };
-        let function = renames.apply(event.function.as_name().unwrap_or_default());
+        let function = dialect.function(event.function.as_name().unwrap_or_default());
         if event.kind == Kind::Invoke {
             pairing.add_call(event, function, time)?;
         } else {

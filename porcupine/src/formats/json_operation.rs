@@ -15,20 +15,21 @@
 //! | `Fail` | did not happen |
 //! | `Info` | timed out, and may have happened |
 //! | any other name | has an answer of that name, such as `ErrNoKey`, which the model interprets |
+//!
+//! Any other field than these and `meta` is an error, unless the [`Dialect`] ignores it. A
+//! recorder's `"ok": false` or `"register": "y"` would otherwise be lost, and reverse the verdict.
 
 use std::fmt;
 use std::sync::Arc;
 
-use serde::de::{Error as _, MapAccess, Visitor};
+use serde::de::{Error as _, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value as Json;
 
 use super::error::wrong_value;
 use super::json::JsonValue;
-use super::nearest::is_misspelt;
 use super::notes::{Notes, UNUSED_ANSWERS};
-use super::value::BILLION;
-use super::{Outcome, Problem, Record, Renames, Value, nearest};
+use super::{Outcome, Problem, Record, Dialect, Value, nearest};
 
 /// The fields that the check uses.
 const FIELDS: [&str; 10] = [
@@ -43,6 +44,13 @@ const FIELDS: [&str; 10] = [
     "call",
     "return",
 ];
+
+/// The field for free data, which is shown but not checked.
+const META: &str = "meta";
+
+pub(super) fn is_standard_field(name: &str) -> bool {
+    name == META || FIELDS.contains(&name)
+}
 
 /// The functions that may have a `version` or an `out_version`.
 const VERSIONED_FUNCTIONS: [&str; 3] = ["get", "put", "append"];
@@ -70,8 +78,8 @@ pub(super) struct Line {
     /// The standard fields, in the order of [`FIELDS`]. A field that is null counts as present.
     standard: [Option<Value>; FIELDS.len()],
     meta: Json,
-    /// All other fields, which the author of the history has added and the check ignores.
-    custom: Vec<(String, Json)>,
+    /// The names of all other fields, which the author of the history has added.
+    custom: Vec<String>,
 }
 
 impl<'a> Deserialize<'a> for Line {
@@ -97,8 +105,11 @@ impl<'a> Visitor<'a> for Line {
                     let JsonValue(value) = from.next_value()?;
                     self.standard[index] = Some(value);
                 }
-                None if name == "meta" => self.meta = from.next_value()?,
-                None => self.custom.push((name, from.next_value()?)),
+                None if name == META => self.meta = from.next_value()?,
+                None => {
+                    from.next_value::<IgnoredAny>()?;
+                    self.custom.push(name);
+                }
             }
         }
         Ok(self)
@@ -110,24 +121,23 @@ impl Line {
     pub(super) fn into_draft(
         self,
         line_number: u32,
-        renames: &Renames,
+        dialect: &Dialect,
         notes: &mut Notes,
     ) -> Result<Draft, Problem> {
-        self.note_custom_fields(line_number, notes)?;
-        let Line { standard, meta, custom } = self;
+        self.check_custom_fields(line_number, dialect, notes)?;
+        let Line { standard, meta, .. } = self;
         let [client, op, key, value, version, out_value, out_version, err, call, end] = standard;
 
         let client = required(client, "client")?;
         if client == Value::Nil {
             return Err(wrong_value("the client", &client, "a number or a name"));
         }
-        let function = renames.apply(&parse_string(required(op, "op")?, "op")?);
+        let function = dialect.function(&parse_string(required(op, "op")?, "op")?);
         let payload = Payload {
             value,
             version: parse_version(version, "version")?,
             out_value,
             out_version: parse_version(out_version, "out_version")?,
-            has_custom_fields: !custom.is_empty(),
         };
         let (argument, answer) = payload.into_argument_and_answer(&function)?;
 
@@ -136,7 +146,8 @@ impl Line {
         let times = Times { call, end: ending.time, is_open: ending.is_open() };
         let is_answered = ending.implies_answer() || !answer.is_blank();
         if times.is_open && is_answered {
-            return Err(missing_return(&custom, call));
+            let text = r#"the call has an answer, but no `return`; give its time, or "err":"Info""#;
+            return Err(Problem::Syntax(text.into()));
         }
 
         let record = Record {
@@ -152,23 +163,26 @@ impl Line {
         Ok(Draft { record, client, times })
     }
 
-    /// Notes the custom fields as unused. Returns an error if a custom field looks like a
-    /// misspelling of a standard field that the line lacks, such as `error` for `err`, because
-    /// ignoring that field could change the verdict.
-    fn note_custom_fields(&self, line: u32, notes: &mut Notes) -> Result<(), Problem> {
-        for (name, value) in &self.custom {
-            let reports_error = name == "error" && !value.is_null() && value != "";
-            let absent = FIELDS.iter().zip(&self.standard).filter(|(_, slot)| slot.is_none());
-            for (field, _) in absent {
-                let stands_for_err = reports_error && *field == "err";
-                if stands_for_err || is_misspelt(name, field) {
-                    let nearest = Some((*field).to_owned());
-                    return Err(Problem::UnknownField { name: name.clone(), nearest });
-                }
+    /// Notes the custom fields that `dialect` ignores, and refuses all others.
+    fn check_custom_fields(
+        &self,
+        line: u32,
+        dialect: &Dialect,
+        notes: &mut Notes,
+    ) -> Result<(), Problem> {
+        let mut names = Vec::new();
+        for name in &self.custom {
+            if dialect.ignores(name) {
+                notes.add(&format!("field {name}"), line);
+            } else {
+                names.push(name.clone());
             }
-            notes.add(&format!("field {name}"), line);
         }
-        Ok(())
+        let Some(first_name) = names.first() else { return Ok(()) };
+
+        let absent = FIELDS.iter().zip(&self.standard).filter(|(_, slot)| slot.is_none());
+        let nearest = nearest(first_name, absent.map(|(field, _)| *field)).map(str::to_owned);
+        Err(Problem::CustomFields { names, nearest })
     }
 }
 
@@ -227,21 +241,6 @@ impl Ending {
     }
 }
 
-/// Builds the error for a line that has an answer but no `return` field. If one of the custom
-/// fields in `custom` holds a number that could be the return time, the error names that field.
-fn missing_return(custom: &[(String, Json)], call: i128) -> Problem {
-    let is_later = |time: f64| time * BILLION as f64 >= call as f64;
-    match custom.iter().find(|(_, value)| value.as_f64().is_some_and(is_later)) {
-        Some((name, _)) => {
-            let nearest = nearest(name, ["return"]).map(str::to_owned);
-            Problem::UnknownField { name: name.clone(), nearest }
-        }
-        None => Problem::Syntax(
-            "the call has an answer, but no `return`; give its time, or \"err\":\"Info\"".into(),
-        ),
-    }
-}
-
 // ---- arguments and answers ----
 
 /// The fields of a line that make up its argument and its answer.
@@ -250,13 +249,12 @@ struct Payload {
     version: Option<i64>,
     out_value: Option<Value>,
     out_version: Option<i64>,
-    has_custom_fields: bool,
 }
 
 impl Payload {
     /// Combines each value with its version, and fills in what the line leaves out.
     fn into_argument_and_answer(self, function: &str) -> Result<(Value, Value), Problem> {
-        let Payload { value, version, out_value, out_version, has_custom_fields } = self;
+        let Payload { value, version, out_value, out_version } = self;
         if version.or(out_version).is_some() && !VERSIONED_FUNCTIONS.contains(&function) {
             return Err(Problem::unknown_name(
                 "with a version, op",
@@ -271,12 +269,6 @@ impl Payload {
         };
         let argument = match (value, function) {
             (None, "put" | "append") => Value::text(""),
-            // The line has neither `value` nor `out_value`, but it has custom fields. If it is a
-            // read, the answer may be in one of those. Mark the value as missing, so that the read
-            // is rejected later rather than taken to have returned nil.
-            (None, _) if has_custom_fields && answer.is_missing() && version.is_none() => {
-                return Ok((Value::missing(), answer));
-            }
             (argument, _) => argument.unwrap_or(Value::Nil),
         };
         let argument = versioned(argument, version);

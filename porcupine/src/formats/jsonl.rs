@@ -20,12 +20,12 @@ use super::jepsen::event_from_map;
 use super::json::{JsonValue, for_each_object, parse_object};
 use super::json_operation::{Draft, Line, Times};
 use super::numbering::{Scale, client_numbers};
-use super::{Error, Notes, Outcome, Problem, Record, Records, Renames, Unit, Value, events};
+use super::{Error, Notes, Outcome, Problem, Record, Records, Dialect, Unit, Value, events};
 
 /// Reads a whole file. Its first object decides whether it holds operations or Jepsen's events.
 pub(super) fn read_records(
     from: impl BufRead,
-    renames: &Renames,
+    dialect: &Dialect,
     notes: &mut Notes,
 ) -> Result<Records, Error> {
     let mut operations = Operations::default();
@@ -39,7 +39,7 @@ pub(super) fn read_records(
             Ok(length)
         } else {
             let (line, length) = parse_object::<Line>(text)?;
-            operations.push(line.into_draft(line_number, renames, notes)?);
+            operations.push(line.into_draft(line_number, dialect, notes)?);
             Ok(length)
         }
     })?;
@@ -47,7 +47,7 @@ pub(super) fn read_records(
     if events.is_empty() {
         operations.into_records(notes)
     } else {
-        events::into_records(events, renames, notes)
+        events::into_records(events, dialect, notes)
     }
 }
 

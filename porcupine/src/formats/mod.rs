@@ -37,6 +37,7 @@
 //! - [`nearest()`] suggests a known name in place of a misspelt one.
 
 // The types that all stages share.
+mod dialect;
 mod error;
 mod notes;
 mod record;
@@ -86,12 +87,13 @@ pub use decode::{
     Call, Readable, Rules, history, history_with_notes, keyed_history, keyed_history_with_notes,
     keys_are_inside,
 };
+pub use dialect::Dialect;
 pub use error::{Error, Problem};
 pub use nearest::nearest;
 pub use notes::Notes;
 pub use packed::unpack;
 pub use readable::{balances, one_list_each};
-pub use record::{History, KeyedHistory, Outcome, Record, Records, Renames, Unit};
+pub use record::{History, KeyedHistory, Outcome, Record, Records, Unit};
 pub use value::Value;
 
 /// The format of a history file.
@@ -141,25 +143,25 @@ impl Records {
         format: Format,
         notes: &mut Notes,
     ) -> Result<Records, Error> {
-        Records::read_renamed(from, format, &Renames::default(), notes)
+        Records::read_dialect(from, format, &Dialect::default(), notes)
     }
 
-    /// Like [`Records::read_with_notes`], but renames the functions in the text.
+    /// Like [`Records::read_with_notes`], for a text with names or fields of its own.
     ///
     /// # Errors
     ///
     /// [`Error::Line`] names the first line that cannot be read.
-    pub fn read_renamed(
+    pub fn read_dialect(
         from: impl BufRead,
         format: Format,
-        renames: &Renames,
+        dialect: &Dialect,
         notes: &mut Notes,
     ) -> Result<Records, Error> {
         match format {
-            Format::JsonLines => jsonl::read_records(from, renames, notes),
-            Format::Edn => read_jepsen(from, jepsen::parse_edn, renames, notes),
-            Format::Txt => read_jepsen(from, jepsen::parse_txt, renames, notes),
-            Format::Log => read_jepsen(from, jepsen::parse_log, renames, notes),
+            Format::JsonLines => jsonl::read_records(from, dialect, notes),
+            Format::Edn => read_jepsen(from, jepsen::parse_edn, dialect, notes),
+            Format::Txt => read_jepsen(from, jepsen::parse_txt, dialect, notes),
+            Format::Log => read_jepsen(from, jepsen::parse_log, dialect, notes),
         }
     }
 }
@@ -168,7 +170,7 @@ impl Records {
 fn read_jepsen(
     from: impl BufRead,
     parse_events: fn(&str, &mut Notes) -> Result<Vec<events::Event>, Error>,
-    renames: &Renames,
+    dialect: &Dialect,
     notes: &mut Notes,
 ) -> Result<Records, Error> {
     let text = read_text(from, InvalidUtf8::Replace)?;
@@ -179,5 +181,5 @@ fn read_jepsen(
 
     // Free the text first, so that it is not in memory together with the records.
     drop(text);
-    events::into_records(events, renames, notes)
+    events::into_records(events, dialect, notes)
 }

@@ -8,7 +8,6 @@
 //! which differs from an explicit nil: a read that returns nil is an answer, and one without a
 //! result is an error.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use porcupine_core::Operation;
@@ -105,21 +104,4 @@ pub struct Records {
     /// The records, in the order in which their calls appear in the file.
     pub records: Vec<Record>,
     pub unit: Unit,
-}
-
-/// Other names for the functions of a file, such as `write` for `write-set`.
-#[derive(Clone, Debug, Default)]
-pub struct Renames(BTreeMap<String, Arc<str>>);
-
-impl Renames {
-    /// Makes the reader treat the file's function `name` as `function`. If `name` was already
-    /// renamed, the new renaming replaces the old one.
-    pub fn add(&mut self, name: &str, function: &str) {
-        self.0.insert(name.into(), function.into());
-    }
-
-    /// The function that `name` stands for, which is `name` itself unless it was renamed.
-    pub(super) fn apply(&self, name: &str) -> Arc<str> {
-        self.0.get(name).map_or_else(|| name.into(), Arc::clone)
-    }
 }

@@ -137,14 +137,40 @@ fn custom_fields_are_listed_as_unused() {
             r#""op":"write","value":1"#,
             &format!(r#""op":"read","out_value":1,"{name}":3"#),
         ]);
-        check(&text).passes().prints(&message);
+        check_with(&text, &["--ignore", name]).passes().prints(&message);
     }
+}
+
+/// Without its custom field, each of these histories would get the opposite verdict.
+#[test]
+fn a_field_that_may_hold_the_outcome_or_the_key_is_refused() {
+    for (name, write, read) in [
+        ("ok", r#""value":1,"ok":false"#, r#""out_value":1"#),
+        ("type", r#""value":1,"type":"fail""#, r#""out_value":1"#),
+        ("status", r#""value":1,"status":"timeout""#, r#""out_value":null"#),
+        ("register", r#""value":1,"register":"x""#, r#""out_value":1,"register":"y""#),
+    ] {
+        let text =
+            json_lines(&[&format!(r#""op":"write",{write}"#), &format!(r#""op":"read",{read}"#)]);
+        check(&text)
+            .rejects(&format!("line 1: unknown field `{name}`"))
+            .prints(&format!("--ignore {name}\n"));
+    }
+}
+
+#[test]
+fn only_the_fields_that_the_user_names_are_ignored() {
+    let text = json_lines(&[r#""op":"write","value":1,"node":"n1","trace id":{"a":[1]}"#]);
+    check(&text).rejects("--ignore 'node,trace id'");
+    check_with(&text, &["--ignore", "node"]).rejects("unknown field `trace id`");
+    check_with(&text, &["--ignore", "node,trace id"]).passes();
+    check_with(&text, &["--ignore", "err"]).rejects("`err` is part of the format");
 }
 
 #[test]
 fn a_custom_field_may_not_replace_a_standard_one() {
     for (fields, message) in [
-        (r#""op":"read","result":1"#, "missing field `out_value`"),
+        (r#""op":"read","result":1"#, "unknown field `result`"),
         (r#""op":"write","value":1,"error":"timeout""#, "`error`, did you mean \"err\"?"),
         (r#""op":"write","value":1,"Key":"a""#, "`Key`, did you mean \"key\"?"),
     ] {

@@ -71,7 +71,7 @@ fn bad_times_are_errors_that_name_the_line() {
 
     with_times(r#""call":50,"ret":60"#)
         .rejects("line 7: unknown field `ret`, did you mean \"return\"?");
-    with_times(r#""call":50,"xyz":60"#).rejects("line 7: unknown field `xyz`\n");
+    with_times(r#""call":50,"xyz":60"#).rejects("line 7: unknown field `xyz`. ");
     with_times(r#""call":50,"call":60"#).rejects("line 7: duplicate field `call`");
     with_times(r#""call":50,"return":49"#)
         .rejects("line 7 (entry 4): entry 4 returns at 49, before its call at 50");

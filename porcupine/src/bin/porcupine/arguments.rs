@@ -85,6 +85,9 @@ pub(crate) struct Settings {
     /// Treat the operation named OLD as NEW, such as debit=transfer; may be repeated
     #[arg(long, value_name = "OLD=NEW", value_parser = parse_rename, value_delimiter = ',')]
     pub(crate) rename: Vec<(String, String)>,
+    /// Skip this field of JSON lines, which is refused otherwise; may be repeated
+    #[arg(long, value_name = "FIELD", value_delimiter = ',')]
+    pub(crate) ignore: Vec<String>,
     /// Where to find the key of an operation
     #[arg(long, value_enum, default_value_t = Keys::Auto)]
     pub(crate) keys: Keys,

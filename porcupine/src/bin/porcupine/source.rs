@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Read, stdin};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use porcupine::formats::{Format, Notes, Records, Renames, unpack};
+use porcupine::formats::{Dialect, Format, Notes, Records, unpack};
 
 use crate::arguments::{FormatName, Settings};
 use crate::progress_line::ProgressLine;
@@ -64,11 +64,14 @@ pub(crate) fn read_records(
         None => detect_format(&mut beginning, &mut input)?,
     };
 
-    let mut renames = Renames::default();
+    let mut dialect = Dialect::default();
     for (old, new) in &settings.rename {
-        renames.add(old, new);
+        dialect.rename(old, new);
     }
-    Ok(Records::read_renamed(beginning.chain(input), format, &renames, notes)?)
+    for field in &settings.ignore {
+        dialect.ignore(field).context("--ignore")?;
+    }
+    Ok(Records::read_dialect(beginning.chain(input), format, &dialect, notes)?)
 }
 
 /// Detects the format from the `bytes` that have been read. If they are not enough, this appends
