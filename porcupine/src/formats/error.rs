@@ -109,7 +109,8 @@ fn describe_custom_fields(names: &[String], nearest: Option<&str>) -> String {
     let end_of_sentence = if nearest.is_some() { did_you_mean(nearest) } else { ".".to_owned() };
 
     let list = names.join(",");
-    let is_one_word = list.chars().all(|letter| letter.is_alphanumeric() || "_-.,".contains(letter));
+    let is_one_word =
+        list.chars().all(|letter| letter.is_alphanumeric() || "_-.,".contains(letter));
     let quote = if is_one_word { "" } else { "'" };
     format!(
         "unknown field `{first_name}`{end_of_sentence} The outcome of a call belongs in `err`, its \

@@ -29,7 +29,7 @@ use serde_json::Value as Json;
 use super::error::wrong_value;
 use super::json::JsonValue;
 use super::notes::{Notes, UNUSED_ANSWERS};
-use super::{Outcome, Problem, Record, Dialect, Value, nearest};
+use super::{Dialect, Outcome, Problem, Record, Value, nearest};
 
 /// The fields that the check uses.
 const FIELDS: [&str; 10] = [

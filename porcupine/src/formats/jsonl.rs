@@ -20,7 +20,7 @@ use super::jepsen::event_from_map;
 use super::json::{JsonValue, for_each_object, parse_object};
 use super::json_operation::{Draft, Line, Times};
 use super::numbering::{Scale, client_numbers};
-use super::{Error, Notes, Outcome, Problem, Record, Records, Dialect, Unit, Value, events};
+use super::{Dialect, Error, Notes, Outcome, Problem, Record, Records, Unit, Value, events};
 
 /// Reads a whole file. Its first object decides whether it holds operations or Jepsen's events.
 pub(super) fn read_records(

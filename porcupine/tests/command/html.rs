@@ -85,6 +85,26 @@ fn a_page_never_overwrites_an_input() {
     assert_eq!(fs::read_to_string(&notes).unwrap(), "");
 }
 
+/// In `check --html *.jsonl`, the first history is not among the inputs.
+#[test]
+fn a_page_replaces_only_an_earlier_page() {
+    let history = write_file("second.jsonl", VALID_HISTORY);
+    for (name, content) in [
+        ("first.jsonl", VALID_HISTORY),
+        ("history-by-mistake.html", VALID_HISTORY),
+        ("index.html", "<!DOCTYPE html>\n<title>My notes</title>"),
+    ] {
+        let other = write_file(name, content);
+        porcupine(&["check", "--html", &other, &history]).rejects("is not a page of porcupine");
+        porcupine(&["show", "--html", &other, &history]).exits(Exit::Error);
+        assert_eq!(fs::read_to_string(other).unwrap(), content);
+    }
+
+    let page = write_file("twice.html", "");
+    porcupine(&["check", "--html", &page, &history]).passes();
+    porcupine(&["check", "--html", &page, &history]).passes();
+}
+
 #[test]
 fn the_page_has_the_names_of_clients() {
     let text =

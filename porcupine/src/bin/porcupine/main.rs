@@ -13,12 +13,13 @@ mod initial;
 mod models;
 mod output;
 mod owners;
+mod page_file;
 mod progress_line;
 mod source;
 mod watchdog;
 mod weaker;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::atomic::Ordering;
 
@@ -89,8 +90,8 @@ fn parse_arguments() -> Result<CheckArgs, clap::Error> {
 /// Checks all files. An error in one of them does not keep the others from being checked.
 fn run(args: &CheckArgs) -> Exit {
     let CheckArgs { files, html, annotations, .. } = args;
-    if let Some(input) = input_overwritten_by_page(args) {
-        eprintln!("--html: would overwrite the input {}", input.display());
+    if let Err(error) = page_file::check_replaceable(args) {
+        eprintln!("--html: {error:#}");
         return Exit::CannotRun;
     }
 
@@ -120,14 +121,6 @@ fn run(args: &CheckArgs) -> Exit {
         }
     }
     watchdog.worst()
-}
-
-/// The input that is the same file as `--html`, under whatever name, if there is one.
-fn input_overwritten_by_page(args: &CheckArgs) -> Option<&PathBuf> {
-    let html = args.html.as_ref()?;
-    args.files.iter().chain(&args.annotations).find(|input| {
-        history_file(input).is_ok_and(|path| same_file::is_same_file(path, html).unwrap_or(false))
-    })
 }
 
 fn read_annotations(file: &Path) -> Result<Vec<Annotation>> {
