@@ -9,9 +9,10 @@ use std::fmt;
 /// One operation, as its client observed it.
 ///
 /// The interval from call to return is closed: if one client's operation returns at 10 and another
-/// client calls at 10, the two overlap, and either may come first. A single client's operations are
-/// always ordered by their calls, even if the times are equal. If both their call and return times
-/// are equal, their order in the history decides.
+/// client calls at 10, the two overlap, and either may come first. A single client's operations on
+/// one [partition](crate::Model::partition), such as a key, are ordered by their calls even if the
+/// times are equal. If both their call and return times are equal, their order in the history
+/// decides.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Operation<I, O> {
     /// The client. Its operations do not overlap. A call that never returned is its last one,

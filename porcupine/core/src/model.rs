@@ -191,6 +191,9 @@ pub trait Model: Sync {
     /// A history is linearizable if its restriction to each part is (Herlihy and Wing's locality;
     /// Horn and Kroening's P-compositionality). So each part is checked separately, starting from
     /// [`init`](Model::init). By default there is one part.
+    ///
+    /// Only real time orders the operations of different parts. If a client calls one at the
+    /// instant at which another returns, the two overlap, unless they use the same part.
     fn partition<'a>(&self, input: &'a Self::Input) -> Cow<'a, str> {
         Cow::Borrowed("")
     }

@@ -16,8 +16,8 @@ use builder::TimelineBuilder;
 
 /// Checks that `history` is valid and splits it.
 ///
-/// Two rules apply to equal timestamps: the operations of one client keep their order, and
-/// intervals of different clients that touch count as overlapping. See [`builder`].
+/// Two rules apply to equal timestamps: the operations of one client in one partition keep their
+/// order, and all other intervals that touch count as overlapping. See [`builder`].
 pub(crate) fn split<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],

@@ -49,8 +49,8 @@ impl AppendKv {
         AppendKv::default()
     }
 
-    /// A model that keeps all keys in one state and does not split the history. It is slower and
-    /// never needed for this object; it shows the benefit of splitting.
+    /// A model that keeps all keys in one state and does not split the history. It is slower. Its
+    /// verdict differs only at equal timestamps, where it keeps a client's order across keys too.
     pub fn whole() -> Self {
         AppendKv { whole: true, ..AppendKv::default() }
     }

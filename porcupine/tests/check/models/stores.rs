@@ -142,3 +142,24 @@ fn append_kv_with_distinct_values_agrees() {
         });
     }
 }
+
+/// Two clients each write a key and then miss the other's write. Only a client's own order rules
+/// that out if the reads are called at the instant at which the writes return.
+#[test]
+fn a_clients_operations_on_different_keys_overlap_at_equal_times() {
+    use porcupine::models::append_kv::{AppendKv, Input, Output};
+    use porcupine::{Operation, Options, Verdict, check_operations};
+
+    let verdict = |model: AppendKv, read_at: u64| {
+        let history = [
+            Operation::new(1, 0, Input::put("x", "1"), 10, Output::Done),
+            Operation::new(2, 0, Input::put("y", "1"), 10, Output::Done),
+            Operation::new(1, read_at, Input::get("y"), 20, Output::value("")),
+            Operation::new(2, read_at, Input::get("x"), 20, Output::value("")),
+        ];
+        check_operations(&model, &history, &Options::default()).unwrap().verdict()
+    };
+    assert_eq!(verdict(AppendKv::new(), 10), Verdict::Ok);
+    assert_eq!(verdict(AppendKv::whole(), 10), Verdict::Illegal);
+    assert_eq!(verdict(AppendKv::new(), 11), Verdict::Illegal);
+}
