@@ -187,13 +187,16 @@ fn explain_partition<M: Model<Input: Clone, Output: Clone>>(
     sort_by_time(&mut operations, |entry| history[entry].call);
     let culprits: Vec<_> = operations.iter().map(|entry| &history[*entry]).collect();
 
-    // Find the writers of their values, in the history and among the failed operations.
+    // Find the writers of their values, in the history and among the failed operations. A model may
+    // need to know all writes in order to tell which of them an answer shows.
+    let informed = model.informed(history);
+    let judge = informed.as_ref().unwrap_or(model);
     let others = partition.operations.iter().copied().filter(|entry| !operations.contains(entry));
-    let writers = find_writers(model, &culprits, history, others, WriterKind::InHistory);
+    let writers = find_writers(judge, &culprits, history, others, WriterKind::InHistory);
 
     let failed_here =
         (0..failed.len()).filter(|index| model.partition(&failed[*index].input) == *partition.name);
-    let failed_writers = find_writers(model, &culprits, failed, failed_here, WriterKind::Failed);
+    let failed_writers = find_writers(judge, &culprits, failed, failed_here, WriterKind::Failed);
     let failed_writers = failed_writers.into_iter().map(|index| &failed[index]).collect();
 
     // The text is derived from the other fields, so it is filled in last.

@@ -155,7 +155,7 @@ pub trait Model: Sync {
     /// Returns a copy of this model that is specialised to `history`, using what its responses
     /// reveal. The default, `None`, uses the model as it is.
     ///
-    /// It is called once, before the history is split and searched. The copy may reject a step that
+    /// It is called before the history is split and searched. The copy may reject a step that
     /// [`step`](Model::step) allows if no linearization *of this history* can contain it, or if
     /// none needs it (an operation that never returned may be left out). It may thus get
     /// [`Stuck`](crate::details::Stuck) earlier than the plain model, but must never reject a linearizable

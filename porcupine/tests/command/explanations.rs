@@ -139,3 +139,25 @@ fn an_explanation_picks_the_suspicious_writer_among_many() {
     let seen_too_early = [&innocent[..], &[sees_1, timed_out("txn", suspect)]].concat();
     assert_only_writer(&seen_too_early, "never] client 21: append 1 to :x");
 }
+
+/// The text of "v148" is part of "v1486", and that of "1," of "21,", but neither write was read.
+#[test]
+fn a_write_whose_value_is_only_a_substring_is_not_named() {
+    let call = |op: &str, value: &str| format!(r#""op":"{op}","key":"k","value":"{value}""#);
+    let get = |value: &str| format!(r#""op":"get","key":"k","out_value":"{value}""#);
+
+    let stale_read = json_lines(&[
+        &call("put", "v148"),
+        &call("append", "1,"),
+        &call("put", "v1486"),
+        &call("append", "21,"),
+        &call("put", "v2"),
+        &get("v148621,"),
+    ]);
+    check_with(&stale_read, &["--explain"])
+        .finds_violation()
+        .prints("put('k', 'v1486')")
+        .prints("append('k', '21,')")
+        .omits("'v148'")
+        .omits("'1,'");
+}

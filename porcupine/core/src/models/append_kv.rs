@@ -22,14 +22,16 @@
 //! were written, so no search is needed.
 
 mod distinct;
+mod pieces;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use crate::decide::{Partition, to_decision};
 use crate::history::Operation;
 use crate::model::{Model, Step, Written};
+use pieces::Pieces;
 
 /// The model of a key/value store with appends.
 ///
@@ -41,6 +43,10 @@ pub struct AppendKv {
     /// For each key, the sorted values that the history's gets returned, leaving out any that is a
     /// prefix of another. This is empty until [`Model::informed`] has read the history.
     reads_by_key: BTreeMap<Arc<str>, Vec<Arc<str>>>,
+    /// The history's puts and appends, or `None` until [`Model::informed`] has read it.
+    writes: Option<Vec<Input>>,
+    /// The same by key. Only an explanation needs this, so it is built on demand.
+    pieces_by_key: OnceLock<BTreeMap<Arc<str>, Pieces>>,
 }
 
 impl AppendKv {
@@ -144,6 +150,21 @@ impl AppendKv {
         reads.get(first).is_some_and(|read| read.starts_with(value))
     }
 
+    /// Whether `write` may have contributed to `value`. A model that has not been informed about
+    /// the history only knows whether the value contains the written text.
+    fn is_part_of(&self, write: &Input, value: &str) -> bool {
+        let Some(text) = write.written_value().filter(|text| !text.is_empty()) else {
+            return false;
+        };
+        let Some(writes) = &self.writes else { return value.contains(text) };
+
+        let pieces_by_key = self.pieces_by_key.get_or_init(|| collect_pieces(writes));
+        match pieces_by_key.get(write.key()) {
+            Some(pieces) => pieces.is_part_of(write, value),
+            None => value.contains(text),
+        }
+    }
+
     /// The step of a put or an append after which `key` has this value.
     fn store(
         &self,
@@ -205,7 +226,14 @@ impl Model for AppendKv {
     }
 
     fn informed(&self, history: &[Operation<Input, Output>]) -> Option<AppendKv> {
-        Some(AppendKv { whole: self.whole, reads_by_key: collect_reads(history) })
+        let inputs = history.iter().map(|operation| &operation.input);
+        let writes = inputs.filter(|input| input.written_value().is_some()).cloned().collect();
+        Some(AppendKv {
+            whole: self.whole,
+            reads_by_key: collect_reads(history),
+            writes: Some(writes),
+            pieces_by_key: OnceLock::new(),
+        })
     }
 
     /// Applies to keys whose written values are all distinct, with none a prefix of another.
@@ -231,9 +259,9 @@ impl Model for AppendKv {
     }
 
     fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
-        let Some(value) = input.written_value() else { return Written::Unseen };
-        Written::if_contained(found.iter().filter_map(|(_, answer)| match answer {
-            Output::Value(seen) => Some(!value.is_empty() && seen.contains(value)),
+        let of_key = found.iter().filter(|(read, _)| read.key() == input.key());
+        Written::if_contained(of_key.filter_map(|(_, answer)| match answer {
+            Output::Value(seen) => Some(self.is_part_of(input, seen)),
             Output::Done => None,
         }))
     }
@@ -267,6 +295,14 @@ fn describe_value(value: &StoredValue) -> String {
         Some(value) => format!("'{value}'"),
         None => "a value that no get shows".into(),
     }
+}
+
+fn collect_pieces(writes: &[Input]) -> BTreeMap<Arc<str>, Pieces> {
+    let mut pieces_by_key: BTreeMap<_, Pieces> = BTreeMap::new();
+    for write in writes {
+        pieces_by_key.entry(write.shared_key().clone()).or_default().add(write);
+    }
+    pieces_by_key
 }
 
 /// Collects the results of the gets in the form of [`AppendKv::reads_by_key`]. For example, "b",
