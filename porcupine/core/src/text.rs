@@ -50,6 +50,18 @@ pub fn short_line(text: &str) -> Cow<'_, str> {
     format!("{head}… ({left_out} more characters) …{tail}").into()
 }
 
+/// Keeps `max_chars` characters of a longer text, half at each end, and says how many were omitted.
+pub(crate) fn cut_middle(text: &str, max_chars: usize) -> Cow<'_, str> {
+    let left_out = text.chars().count().saturating_sub(max_chars);
+    if left_out == 0 {
+        return text.into();
+    }
+
+    let head: String = text.chars().take(max_chars / 2).collect();
+    let tail: String = text.chars().skip(max_chars / 2 + left_out).collect();
+    format!("{head}… ({left_out} more) …{tail}").into()
+}
+
 /// The first members of a collection, and how many more it has.
 pub(crate) fn list_members(members: impl ExactSizeIterator<Item: Debug>) -> String {
     let omitted = members.len().saturating_sub(MAX_LISTED_MEMBERS);

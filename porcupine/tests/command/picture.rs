@@ -119,6 +119,21 @@ fn the_page_renders_and_marks_what_is_illegal() {
 }
 
 #[test]
+fn a_long_key_leaves_room_for_the_value() {
+    for length in [60, 160] {
+        let key = "k".repeat(length);
+        let history = [
+            Operation::new(1, 0, Input::put(&key, "needle", 0), 10, Output::Done),
+            Operation::new(2, 20, Input::get(&key), 30, Output::value("needle", 1)),
+        ];
+        let page = render_page(&history, &[]);
+        let Some(view) = View::open("long-key.html", &page, "hover=0") else { return };
+        assert_eq!(view.number("cut"), 0, "each text fits its bar");
+        assert!(view.tooltip().contains("kkkkkkk', 'needle'"), "{}", view.tooltip());
+    }
+}
+
+#[test]
 fn a_click_shows_details() {
     let page = render_page(&stale_read_history(), &[]);
     let Some(view) = View::open("click.html", &page, "click=4") else {

@@ -30,6 +30,10 @@ const MAX_DESCRIPTION: usize = 160;
 const MAX_LABEL: usize = 80;
 const MAX_COLOR: usize = 40;
 
+/// In a description, the name of the partition is cut to this many characters, which leaves room
+/// for the values. The page shows the whole name above the partition's lanes.
+const MAX_NAME_IN_DESCRIPTION: usize = 16;
+
 /// The maximum number of orders for one partition.
 const MAX_ORDERS: usize = 32;
 /// Takes the place of a state if an operation has not changed it.
@@ -115,17 +119,31 @@ impl<M: Model> Page<'_, M> {
 
     fn write_operation(&self, out: &mut String, operation: &OperationOf<M>) -> fmt::Result {
         let row = self.clients.binary_search(&operation.client).unwrap_or(0);
-        let description = self.model.describe_operation(&operation.input, operation.output());
 
         let mut array = Array::begin(out);
         write!(array.item(), "{row}")?;
         self.write_time(array.item(), Some(operation.call))?;
         self.write_time(array.item(), operation.return_time())?;
-        write_line(array.item(), &description, MAX_DESCRIPTION)?;
+        write_line(array.item(), &self.describe(operation), MAX_DESCRIPTION)?;
         if let Some(meta) = &operation.meta {
             write_line(array.item(), meta, MAX_DESCRIPTION)?;
         }
         array.end()
+    }
+
+    /// The model's description of an operation, in which a long key is abbreviated.
+    fn describe(&self, operation: &OperationOf<M>) -> String {
+        let description = self.model.describe_operation(&operation.input, operation.output());
+        let name = self.model.partition(&operation.input);
+        let length = name.chars().count();
+        if length <= MAX_NAME_IN_DESCRIPTION {
+            return description;
+        }
+
+        let kept = MAX_NAME_IN_DESCRIPTION / 2;
+        let head: String = name.chars().take(kept).collect();
+        let tail: String = name.chars().skip(length - kept + 1).collect();
+        description.replacen(&*name, &format!("{head}…{tail}"), 1)
     }
 
     fn write_annotation(&self, out: &mut String, annotation: &Annotation) -> fmt::Result {
@@ -150,7 +168,7 @@ impl<M: Model> Page<'_, M> {
 
     fn write_partition(&self, out: &mut String, partition: &PartitionReport) -> fmt::Result {
         let mut object = Object::begin(out);
-        write_line(object.field("name"), &partition.name, MAX_DESCRIPTION)?;
+        write_line(object.field("name"), &partition.name, MAX_DETAILS)?;
         write!(object.field("verdict"), r#""{}""#, verdict_name(partition.verdict))?;
         write!(object.field("count"), "{}", partition.operations.len())?;
         if let Some(stuck) = partition.stuck {

@@ -5,7 +5,7 @@
 
 use std::fmt::{self, Debug, Write};
 
-use crate::text::one_line;
+use crate::text::{cut_middle, one_line};
 
 /// An object that is being written. It is incomplete until you call [`Object::end`].
 pub(super) struct Object<'a> {
@@ -78,9 +78,10 @@ pub(super) fn write_integers(out: &mut String, integers: &[impl Debug]) -> fmt::
     write!(out, "{integers:?}")
 }
 
-/// Like [`write_string`], for a text that the page must show on one line.
+/// Like [`write_string`], for a text that the page must show on one line. It loses its middle
+/// if it is too long, because an operation's answer is at its end.
 pub(super) fn write_line(out: &mut String, text: &str, max_chars: usize) -> fmt::Result {
-    write_string(out, &one_line(text), max_chars)
+    write_string(out, &cut_middle(&one_line(text), max_chars), usize::MAX)
 }
 
 /// Writes a string literal that is safe inside a script element, cut to `max_chars` characters.
