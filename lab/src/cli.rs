@@ -4,6 +4,7 @@ pub(crate) mod cargo_syntax;
 pub(crate) mod choice;
 pub(crate) mod help;
 pub mod options;
+pub(crate) mod output_file;
 pub mod progress;
 mod spelling;
 mod values;

@@ -6,9 +6,13 @@ use anyhow::{Context as _, Result, bail};
 use view::Timeline;
 use view::trace::TRACE_FILE;
 
+use crate::cli::output_file::check_replaceable;
 use crate::inspect::log_command::seconds_to_nanos;
 use crate::inspect::replay::{self, Replay};
 use crate::options::number;
+
+/// Every figure that this command writes begins with this text.
+const START_OF_FIGURE: &[u8] = br#"<svg xmlns="http://www.w3.org/2000/svg" width=""#;
 
 #[derive(clap::Args)]
 pub struct Figure {
@@ -38,6 +42,11 @@ pub struct Figure {
 /// Draws the logs from a trace. Without `--file`, the run is repeated to record one.
 pub fn figure(args: &Figure) -> Result<()> {
     let at = seconds_to_nanos(args.at)?;
+    if let Some(path) = &args.out {
+        let is_figure = |content: &[u8]| content.starts_with(START_OF_FIGURE);
+        check_replaceable("out", path, "a figure of this command", is_figure)?;
+    }
+
     let trace = match &args.file {
         Some(file) => {
             args.run.warn_unused();

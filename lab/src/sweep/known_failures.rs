@@ -6,7 +6,7 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use events::Format;
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +40,11 @@ impl Database {
     /// Reads the file, or creates it if it is missing.
     pub(super) fn open(path: &Path) -> Result<Database> {
         let name = path.display();
+        // Each write renames a new file to this path, which would also replace a pipe or a device.
+        if path.exists() && !path.is_file() {
+            bail!("{name} is not a regular file, so it cannot keep the known failures");
+        }
+
         let text = match std::fs::read_to_string(path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
             text => text.with_context(|| format!("cannot read {name}"))?,

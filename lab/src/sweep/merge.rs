@@ -13,6 +13,7 @@ use super::gaps::{self, Source};
 use super::report::{Report, ReportFile, TestReport};
 use super::slices;
 use crate::binaries::are_interchangeable;
+use crate::cli::output_file::check_replaceable;
 
 /// Merges the reports in these files or in one directory, prints the result and writes it to
 /// `json`. Returns whether all runs passed. A directory must also have every slice, whereas someone
@@ -24,6 +25,11 @@ pub fn merge(paths: &[PathBuf], json: Option<&Path>) -> Result<bool> {
     let mut merged = Report::merge(&files)?;
     let gaps = gaps::find(&merged.merged_from);
     merged.complete = gaps.is_empty() && merged.merged_from.iter().all(|source| source.complete);
+
+    if let Some(path) = json {
+        let kind = "an earlier merge of these runs";
+        check_replaceable("json", path, kind, |content| merged.supersedes(content))?;
+    }
 
     if !merged.settings.is_empty() {
         println!("settings: {}", merged.settings);
@@ -79,6 +85,15 @@ impl Report {
         }
         check_same_settings(files)?;
         Ok(sum)
+    }
+
+    /// Whether `content` is a merged report, all of whose tests and seeds this one has too.
+    fn supersedes(&self, content: &[u8]) -> bool {
+        let Ok(earlier) = serde_json::from_slice::<Report>(content) else { return false };
+        let is_covered = |test: &TestReport| {
+            self.tests.iter().any(|own| same_test(own, test) && own.has_seeds_of(test))
+        };
+        !earlier.merged_from.is_empty() && earlier.tests.iter().all(is_covered)
     }
 
     /// Adds the runs of `other`, which must not be in this report yet.
@@ -151,6 +166,12 @@ impl TestReport {
         self.virtual_s += other.virtual_s;
         self.cpu_s += other.cpu_s;
         self.add_seeds(other.seeds);
+    }
+
+    fn has_seeds_of(&self, other: &TestReport) -> bool {
+        other.seeds.iter().all(|&(first, last)| {
+            self.seeds.iter().any(|&(own_first, own_last)| own_first <= first && last <= own_last)
+        })
     }
 
     /// The first range of seeds that both reports contain.

@@ -20,6 +20,7 @@ mod merge;
 mod milestones;
 mod misbehaving;
 mod once;
+mod outputs;
 mod parts;
 #[cfg(unix)]
 mod play;
