@@ -1,7 +1,7 @@
 //! Checks that the report of a sweep (a run of tests under many seeds) agrees with itself.
 //!
 //! Reports are read from files, which may be damaged or edited. The main invariant is that, for
-//! each test, `runs = number of seeds = passed + listed failures`.
+//! each test, `runs = number of seeds = passed + skipped + listed failures`.
 
 use std::collections::BTreeSet;
 
@@ -54,9 +54,9 @@ impl Report {
 }
 
 impl TestReport {
-    /// Checks that each seed has either passed or appears exactly once in `all_failures`.
+    /// Checks that each seed has passed, was skipped, or appears exactly once in `all_failures`.
     fn check(&self, all_failures: &[Failure]) -> Result<()> {
-        let TestReport { package, test: name, runs, passed, .. } = self;
+        let TestReport { package, test: name, runs, passed, skipped, .. } = self;
         let seeds = self.count_seeds()?;
         let failed_seeds: Vec<u64> = all_failures
             .iter()
@@ -65,8 +65,12 @@ impl TestReport {
             .collect();
 
         let failed = failed_seeds.len() as u64;
-        if *runs != seeds || passed.checked_add(failed) != Some(seeds) {
-            bail!("{name}: {runs} runs, {passed} passed, {failed} failures, but {seeds} seeds");
+        let accounted = passed.checked_add(*skipped).and_then(|sum| sum.checked_add(failed));
+        if *runs != seeds || accounted != Some(seeds) {
+            bail!(
+                "{name}: {runs} runs, {passed} passed, {skipped} skipped, {failed} failures, but \
+                 {seeds} seeds"
+            );
         }
 
         let has_duplicates = BTreeSet::from_iter(&failed_seeds).len() != failed_seeds.len();

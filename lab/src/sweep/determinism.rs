@@ -134,7 +134,9 @@ impl Comparison {
     fn print_verdict(&self) {
         self.progress.finish();
         let Comparison { diverged, repeated, .. } = *self;
-        if diverged == 0 {
+        if diverged == 0 && repeated == 0 {
+            println!("FAIL: no run was compared");
+        } else if diverged == 0 {
             println!(
                 "PASS: {repeated} runs, each the same twice event by event and in another process \
                  by its hash"

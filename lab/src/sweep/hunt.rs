@@ -81,6 +81,7 @@ pub fn hunt(args: &Hunt) -> Result<bool> {
         started_at: labrt::now(),
         time_limit: args.minutes,
         runs: 0,
+        skipped: 0,
         failed: 0,
     };
     let mut end = search.repeat_known_failures(&mut database, &tests)?;
@@ -94,13 +95,20 @@ pub fn hunt(args: &Hunt) -> Result<bool> {
     if end == End::Interrupted {
         println!("interrupted");
     }
-    let Search { failed, runs, .. } = search;
-    match (failed, runs) {
-        (0, 0) => println!("FAIL: the time was too short for a single run"),
-        (0, _) => println!("PASS: {runs} runs passed"),
-        _ => println!("FAIL: {failed} of {runs} runs; {} has their seeds", args.file().display()),
+    let Search { failed, skipped, runs, .. } = search;
+    let passed = runs - skipped - failed as u64;
+    if failed > 0 {
+        println!("FAIL: {failed} of {runs} runs; {} has their seeds", args.file().display());
+    } else if runs == 0 {
+        println!("FAIL: the time was too short for a single run");
+    } else if passed == 0 {
+        println!("FAIL: no run passed, because all {skipped} were skipped");
+    } else if skipped > 0 {
+        println!("PASS: {passed} runs passed; {skipped} more were skipped");
+    } else {
+        println!("PASS: {passed} runs passed");
     }
-    Ok(failed == 0 && runs > 0)
+    Ok(failed == 0 && passed > 0)
 }
 
 /// The limits of a hunt, and its results so far.
@@ -110,6 +118,7 @@ struct Search {
     started_at: labrt::Instant,
     time_limit: Duration,
     runs: u64,
+    skipped: u64,
     failed: usize,
 }
 
@@ -136,6 +145,9 @@ impl Search {
                 (Some(again), None) => println!("STILL FAILS {}", again.line()),
                 (Some(again), Some(code)) => println!("REGRESSION since {code}: {}", again.line()),
                 (None, Some(_)) => {}
+                (None, None) if turn.skipped > 0 => {
+                    println!("skipped, so still open: {}", failure.line());
+                }
                 (None, None) if needs_other_variables => {
                     let Failure { variables, .. } = failure;
                     println!(
@@ -211,6 +223,7 @@ impl Search {
 
     fn count(&mut self, turn: &Turn) {
         self.failed += turn.failures.len();
+        self.skipped += turn.skipped;
         self.runs += turn.runs;
     }
 }
@@ -267,6 +280,8 @@ fn most_promising(candidates: &[Candidate]) -> Option<usize> {
 #[derive(Default)]
 struct Turn {
     runs: u64,
+    /// The runs that have skipped a check and not failed.
+    skipped: u64,
     cpu_s: f64,
     failures: Vec<Failure>,
 }
@@ -275,6 +290,11 @@ impl Listener for Turn {
     fn run(&mut self, test: &Test, seed: u64, outcome: Outcome) {
         self.runs += 1;
         self.cpu_s += outcome.run.cpu_s.unwrap_or(outcome.run.wall_s);
-        self.failures.extend(Failure::of(test, seed, outcome));
+        let has_skipped = !outcome.run.skipped.is_empty();
+        match Failure::of(test, seed, outcome) {
+            Some(failure) => self.failures.push(failure),
+            None if has_skipped => self.skipped += 1,
+            None => {}
+        }
     }
 }

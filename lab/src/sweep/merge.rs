@@ -16,11 +16,14 @@ use crate::binaries::are_interchangeable;
 use crate::cli::output_file::check_replaceable;
 
 /// Merges the reports in these files or in one directory, prints the result and writes it to
-/// `json`. Returns whether all runs passed. A directory must also have every slice, whereas someone
-/// who names files may leave some out on purpose.
+/// `json`. Returns whether the runs passed, and no slice is missing.
 pub fn merge(paths: &[PathBuf], json: Option<&Path>) -> Result<bool> {
     let is_folder = matches!(paths, [path] if path.is_dir());
     let files = if is_folder { slices::read(&paths[0])? } else { ReportFile::read_all(paths)? };
+
+    for file in &files {
+        file.check_has_ended()?;
+    }
 
     let mut merged = Report::merge(&files)?;
     let gaps = gaps::find(&merged.merged_from);
@@ -42,8 +45,7 @@ pub fn merge(paths: &[PathBuf], json: Option<&Path>) -> Result<bool> {
     if let Some(path) = json {
         merged.write(path)?;
     }
-    let has_required_slices = gaps.is_empty() || !is_folder;
-    Ok(merged.is_pass() && has_required_slices)
+    Ok(merged.is_pass())
 }
 
 /// Checks that the slices of each sweep were run under the same settings.
@@ -122,6 +124,17 @@ impl Report {
 }
 
 impl ReportFile {
+    /// Refuses the empty report that a sweep writes at its start. That of a slice is accepted,
+    /// because it shows as a gap, which another report may fill.
+    fn check_has_ended(&self) -> Result<()> {
+        let report = &self.report;
+        let is_whole_sweep = report.part.is_none() && report.merged_from.is_empty();
+        if is_whole_sweep && !report.complete && report.runs() == 0 {
+            bail!("{} has no runs: its sweep is still running, or must be repeated", self.name);
+        }
+        Ok(())
+    }
+
     /// Checks that both sweeps have tested the same code in the same way.
     fn check_same_build(&self, other: &ReportFile) -> Result<()> {
         let (left, right) = (&self.report, &other.report);
@@ -161,6 +174,8 @@ impl TestReport {
     fn add(&mut self, other: TestReport) {
         self.runs = self.runs.saturating_add(other.runs);
         self.passed = self.passed.saturating_add(other.passed);
+        self.skipped = self.skipped.saturating_add(other.skipped);
+        self.skip_reason = self.skip_reason.take().max(other.skip_reason);
         self.rpcs = self.rpcs.saturating_add(other.rpcs);
         self.ops = self.ops.saturating_add(other.ops);
         self.virtual_s += other.virtual_s;

@@ -14,7 +14,7 @@ use anyhow::{Context as _, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use super::causes::Failure;
-use super::gaps::Source;
+use super::gaps::{self, Source};
 use super::seed_slice::SeedSlice;
 use super::settings::RunSettings;
 
@@ -79,9 +79,13 @@ impl Report {
         self.tests.iter().map(|test| test.passed).sum()
     }
 
-    /// Whether at least one run was made and all runs passed.
+    pub fn skipped(&self) -> u64 {
+        self.tests.iter().map(|test| test.skipped).sum()
+    }
+
+    /// Whether at least one run has passed, none has failed, and a merged report lacks no slice.
     pub fn is_pass(&self) -> bool {
-        self.failures.is_empty() && self.runs() > 0 && self.passed() == self.runs()
+        self.failures.is_empty() && self.passed() > 0 && gaps::find(&self.merged_from).is_empty()
     }
 
     /// Reads a report, and checks its format and its consistency.
@@ -148,6 +152,12 @@ pub struct TestReport {
     pub seeds: Vec<(u64, u64)>,
     pub runs: u64,
     pub passed: u64,
+    /// The runs that have skipped a check and not failed. They are not among those that `passed`.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub skipped: u64,
+    /// Why one of them has skipped a check.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub skip_reason: Option<String>,
     pub rpcs: u64,
     /// The number of client operations.
     pub ops: u64,
@@ -155,6 +165,10 @@ pub struct TestReport {
     pub virtual_s: f64,
     /// CPU time of the runs; 0 if the system does not measure it.
     pub cpu_s: f64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 impl TestReport {

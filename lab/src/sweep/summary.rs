@@ -3,7 +3,7 @@
 //! A *sweep* runs tests under many seeds. A *mark* is a coverage point: a place in the code that a
 //! good set of runs should reach.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 
 use runner::some_of;
@@ -68,11 +68,22 @@ impl Report {
         let width = self.tests.iter().map(|test| test.test.len()).max().unwrap_or(0);
         for test in &self.tests {
             write!(text, "{:width$}  {:>6} runs", test.test, test.runs)?;
-            match test.runs - test.passed {
-                0 => text.push_str(", all passed"),
-                failed => write!(text, ", {failed} FAILED")?,
+            if test.passed == test.runs {
+                text.push_str(", all passed");
+            }
+            if test.skipped > 0 {
+                write!(text, ", {} skipped", test.skipped)?;
+            }
+            let failed = test.runs - test.passed - test.skipped;
+            if failed > 0 {
+                write!(text, ", {failed} FAILED")?;
             }
             writeln!(text, "; {} RPCs, {:.1} s virtual", test.rpcs, test.virtual_s)?;
+        }
+
+        let reasons = self.tests.iter().filter_map(|test| test.skip_reason.as_ref());
+        for reason in BTreeSet::from_iter(reasons) {
+            writeln!(text, "SKIPPED: {reason}")?;
         }
         Ok(())
     }
@@ -103,9 +114,15 @@ impl Report {
         Ok(())
     }
 
-    /// Writes `PASS` or `FAIL`, and the pass rate with its confidence interval.
+    /// Writes `PASS` or `FAIL`, and the pass rate with its confidence interval. A skipped run says
+    /// nothing about that rate.
     fn write_verdict(&self, text: &mut String) -> fmt::Result {
-        let runs = self.runs();
+        let skipped = self.skipped();
+        let runs = self.runs() - skipped;
+        if runs == 0 && skipped > 0 {
+            return writeln!(text, "FAIL: no run passed, because all {skipped} were skipped");
+        }
+
         let passed = self.passed();
         let (low, high) = wilson(passed, runs);
         let rate = if runs == 0 { 0.0 } else { passed as f64 / runs as f64 };
@@ -118,6 +135,9 @@ impl Report {
             low * 100.0,
             high * 100.0
         )?;
+        if skipped > 0 {
+            write!(text, "; {skipped} more were skipped")?;
+        }
         if !self.complete {
             text.push_str("; ended before all seeds were run");
         }

@@ -85,8 +85,14 @@ impl Listener for Tally {
         sums.virtual_s += run.virtual_s.unwrap_or(0.0);
         sums.cpu_s += run.cpu_s.unwrap_or(0.0);
 
+        let skip_reason = run.skipped.first().cloned();
         match Failure::of(test, seed, outcome) {
             Some(failure) => self.add_failure(failure),
+            None if skip_reason.is_some() => {
+                sums.skipped += 1;
+                // The choice must not depend on which worker finishes first.
+                sums.skip_reason = sums.skip_reason.take().max(skip_reason);
+            }
             None => sums.passed += 1,
         }
     }

@@ -101,10 +101,14 @@ impl Totals {
         }
     }
 
-    /// If `LAB_MAY_SKIP` is set, turns each skip that it does not list into a problem.
+    /// If `LAB_MAY_SKIP` is set, turns each skip that it does not list into a problem. It is always
+    /// a problem if no test is left that has passed.
     pub fn apply_skip_rules(&mut self) {
         if let Ok(allowed) = std::env::var("LAB_MAY_SKIP") {
             self.problems.extend(self.skips.problems_unless_allowed(&allowed));
+        }
+        if self.is_pass() && self.passed == 0 {
+            self.problems.push("no test has passed: all were skipped or left out".to_owned());
         }
     }
 

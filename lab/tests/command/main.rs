@@ -32,6 +32,7 @@ mod same_cause;
 mod seed_slices;
 mod service;
 mod shapes;
+mod skips;
 mod sweep;
 mod sweep_gaps;
 mod sweep_settings;

@@ -60,12 +60,14 @@ fn merge(named: Named, reports: &[Value]) -> Merged {
     Merged { output, report }
 }
 
-/// Asserts that these files pass and lack exactly the `expected` parts. Returns the merged report.
+/// Asserts that these files lack exactly the `expected` parts, and pass only if those are none.
+/// Returns the merged report.
 #[track_caller]
 fn assert_lacks(reports: &[Value], expected: &[&str]) -> Value {
     let Merged { output, report } = merge(Named::Files, reports);
     let text = text(&output);
-    assert_eq!(output.status.code(), Some(PASS), "{text}");
+    let (code, verdict) = if expected.is_empty() { (PASS, "\nPASS: ") } else { (FAIL, "\nFAIL: ") };
+    assert_result(&output, code, verdict);
 
     let lines = text.lines().filter_map(|line| line.strip_prefix("MISSING: part "));
     let missing: Vec<&str> = lines.filter_map(|line| line.split(" (").next()).collect();
@@ -92,6 +94,13 @@ fn slices_may_have_different_sizes() {
 fn a_killed_slice_is_missing() {
     let killed = with(with(slice("a", 2, 2), "tests", json!([])), "complete", json!(false));
     assert_lacks(&[slice("a", 1, 2), killed], &["2 of 2"]);
+}
+
+#[test]
+fn a_killed_sweep_is_not_merged() {
+    let killed = with(with(slice("b", 1, 1), "tests", json!([])), "complete", json!(false));
+    let reports = [slice("a", 1, 1), with(killed, "part", Value::Null)];
+    assert_result(&merge(Named::Files, &reports).output, ERROR, "part-1.json has no runs");
 }
 
 #[test]

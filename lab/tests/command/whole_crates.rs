@@ -79,8 +79,9 @@ fn a_skipped_test_has_not_passed() {
     // Each test counts once, however many reasons it has.
     let expected = "one: 0 passed, 0 failed, 1 skipped\ntwo: 0 passed, 0 failed, 1 skipped\n\
                     SKIPPED: axe is not installed\nSKIPPED: saw is not installed (2 tests)\n\
-                    PASS: 0 tests passed, 0 failed, 2 skipped\n";
-    assert_eq!(all, (Some(PASS), expected.to_owned()));
+                    FAIL no test has passed: all were skipped or left out\n\
+                    FAIL: 0 tests passed, 0 failed, 2 skipped\n";
+    assert_eq!(all, (Some(FAIL), expected.to_owned()));
 }
 
 #[test]
