@@ -65,8 +65,9 @@ impl<C: ?Sized> TestClerk<C> {
         &self.inner.client
     }
 
-    /// The clerk itself. Its calls are neither recorded nor counted. The history may then lack
-    /// writes, so from now on the harness checks it only if the test asks for that.
+    /// The clerk itself. Its calls are neither recorded nor counted. If the test reads what it
+    /// writes here through the harness, it must [leave the key
+    /// unchecked](super::Harness::leave_unchecked).
     pub fn bare(&self) -> &C {
         self.inner.may_lack_writes.store(true, Ordering::SeqCst);
         &self.inner.clerk

@@ -1,7 +1,8 @@
 //! Reports a clerk that gives up before its deadline.
 //!
-//! The fixture of each lab fails the test for this, whatever the test is about. Its workloads
-//! tolerate an operation without an answer, so a clerk without a retry loop could pass them.
+//! The harness fails the test for this in a recorded call, and the fixture of each lab in any other
+//! call. An operation without an answer contradicts nothing, so a clerk without a retry loop would
+//! pass the check of the history.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use runner::Finding;
 use crate::timeline::run_time;
 
 /// A clerk may give up this early, instead of pausing beyond its deadline.
-pub(super) const EARLY_MARGIN: Duration = Duration::from_millis(200);
+const EARLY_MARGIN: Duration = Duration::from_millis(200);
 
 /// The finding for a `call` that has just returned `TimedOut`, if that is too early. The clerk on
 /// `node` made it at the [`run_time`] `began_at`, and still has `time_left` until its deadline.

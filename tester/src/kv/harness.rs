@@ -10,7 +10,7 @@
 mod versioned;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use labrpc::ClientEnd;
 use runner::{Highlight, current};
@@ -43,11 +43,9 @@ type MakeClerk<A> = dyn Fn(&Client, Vec<ClientEnd>) -> Box<<A as Api>::Clerk> + 
 ///
 /// Functions that check a property fail the test if the property does not hold.
 ///
-/// If a test returns without [`cleanup`](Harness::cleanup), its history is checked then, unless:
-///
-/// - the test has taken a [copy](OpLog::ops) to judge for itself, or
-/// - it may have written through a bare clerk, or through a client that this harness has not made,
-///   because a history that lacks writes need not be linearizable.
+/// The history is always checked: in [`cleanup`](Harness::cleanup), or else when the test returns.
+/// It lacks the writes of a bare clerk and of other clients, so a test that reads those through the
+/// harness must [leave their keys unchecked](Harness::leave_unchecked).
 pub struct Harness<A: Api> {
     cluster: Cluster,
     /// The servers that clerks wait for.
@@ -57,8 +55,6 @@ pub struct Harness<A: Api> {
     pub(super) checked_revision: Arc<AtomicUsize>,
     /// Whether the test has used a bare clerk, whose writes are missing from the history.
     pub(super) may_lack_writes: Arc<AtomicBool>,
-    /// The number of clerks that this harness has made. Each has one client of the cluster.
-    pub(super) clerks_made: Arc<AtomicU64>,
     maker: Arc<MakeClerk<A>>,
     random_keys: bool,
     /// The limit on the rate of operations, which applies only to this handle and its clones.
@@ -74,7 +70,6 @@ impl<A: Api> Clone for Harness<A> {
             log: Arc::clone(&self.log),
             checked_revision: Arc::clone(&self.checked_revision),
             may_lack_writes: Arc::clone(&self.may_lack_writes),
-            clerks_made: Arc::clone(&self.clerks_made),
             maker: Arc::clone(&self.maker),
             random_keys: self.random_keys,
             budget: self.budget,
@@ -101,7 +96,6 @@ impl<A: Api> Harness<A> {
             log,
             checked_revision: Arc::default(),
             may_lack_writes: Arc::default(),
-            clerks_made: Arc::default(),
             maker: Arc::new(make_clerk),
             random_keys,
             budget: None,
@@ -122,6 +116,13 @@ impl<A: Api> Harness<A> {
     /// The operations of all clerks so far.
     pub fn log(&self) -> &OpLog {
         &self.log
+    }
+
+    /// Leaves the operations on `key` out of all later checks of the history, which still cover the
+    /// other keys. Call this before the test writes the key other than through this harness,
+    /// because no recorded write would explain what is read afterwards.
+    pub fn leave_unchecked(&self, key: &str) {
+        self.log.leave_unchecked(key);
     }
 
     /// Whether clerks choose their keys at random.

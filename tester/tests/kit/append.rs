@@ -151,7 +151,7 @@ fn stamps_keep_the_order_of_what_happened_at_one_time() {
             assert_eq!(begun.elapsed(), Duration::ZERO);
         }
         assert!(is_illegal(&harness.log().ops()));
-        harness.cluster().cleanup();
+        harness.leave_unchecked("k");
     });
 }
 
@@ -177,11 +177,37 @@ fn a_history_is_checked_when_its_test_returns() {
     assert!(report.contains("history is not linearizable"), "{report}");
 }
 
-/// The Get is right, but only the unrecorded Put explains it.
 #[test]
-fn a_history_that_lacks_a_write_is_not_checked_unasked() {
+fn a_look_at_the_history_does_not_replace_its_check() {
     let report = report_of_forgetful_service(|harness| {
         let clerk = harness.make_clerk();
+        harness.put(&clerk, "k", "lost");
+        harness.get(&clerk, "k");
+        assert_eq!(harness.log().ops().len(), 2);
+    });
+    assert_contains(&report, "history is not linearizable");
+}
+
+#[test]
+fn unrecorded_writes_do_not_prevent_the_check_of_other_keys() {
+    let report = report_of_forgetful_service(|harness| {
+        let clerk = harness.make_clerk();
+        harness.cluster().make_client();
+        harness.leave_unchecked("other");
+        clerk.bare().put_until(labrpc::NEVER, "other", "").unwrap();
+        harness.put(&clerk, "k", "lost");
+        harness.get(&clerk, "k");
+    });
+    assert_contains(&report, "history is not linearizable");
+    assert_contains(&report, "call `leave_unchecked`");
+}
+
+/// The Get is right, but only the unrecorded Put explains it.
+#[test]
+fn a_key_with_unrecorded_writes_can_be_left_unchecked() {
+    let report = report_of_forgetful_service(|harness| {
+        let clerk = harness.make_clerk();
+        harness.leave_unchecked("k");
         harness.put(&clerk, "k", "overwritten");
         clerk.bare().put_until(labrpc::NEVER, "k", "").unwrap();
         harness.get(&clerk, "k");

@@ -214,13 +214,14 @@ fn tasks_may_share_a_clerk() {
     });
 }
 
-/// Only the unrecorded Put explains the Get, so the history must stay unchecked.
+/// Only the unrecorded Put explains the Get, so the key must stay unchecked.
 #[test]
 fn a_test_without_cleanup_may_write_through_a_clerk_of_its_own() {
     lab_test!(|| {
         let harness = start_harness(Delivery::Reliable);
         let client = harness.cluster().make_client();
         let servers = client.ends_to(&harness.cluster().group(0).server_names());
+        harness.leave_unchecked("k");
         KvClerk::new(&client, servers).put("k", "v", Version::ZERO).unwrap();
 
         harness.check_get(&harness.make_clerk(), "k", "v", Version::new(1));
@@ -232,6 +233,7 @@ fn a_test_without_cleanup_may_write_through_a_second_harness() {
     lab_test!(|| {
         let reader = start_harness(Delivery::Reliable);
         let writer = kv_harness(reader.cluster().clone());
+        reader.leave_unchecked("k");
         writer.put(&writer.make_clerk(), "k", "v", Version::ZERO).unwrap();
 
         reader.check_get(&reader.make_clerk(), "k", "v", Version::new(1));

@@ -1,33 +1,25 @@
 //! What the harness makes of a call that returns `ErrTimedOut`.
 //!
-//! The harness fails a call that has used up its time, and a lab's fixture fails one that gives up
-//! with time left ([`early_timeout`]). No moment may lie between the two, because the workloads
-//! tolerate an operation without an answer.
+//! The test fails whether the call has used up its time or gives up early, because the history
+//! tolerates an operation without an answer.
 
 use std::time::Duration;
 
 use kvapi::{Clerk, Error, Version};
 use labrt::Instant;
-use tester::kv::{KvHarness, early_timeout};
-use tester::safety::Findings;
-use tester::timeline::run_time;
+use tester::kv::KvHarness;
 
 use crate::service::{Delivery, Flaw, kv_cluster};
 use crate::support::{assert_contains, simulate_without_pauses};
 
-/// A clerk that sends nothing, and gives up `time_left` before its deadline. It reports itself as
-/// the fixture of a lab would.
+/// A clerk that sends nothing, and gives up `time_left` before its deadline.
 struct IdleClerk {
     time_left: Duration,
 }
 
 impl IdleClerk {
     fn give_up(&self, deadline: Instant) -> Error {
-        let began_at = run_time();
         labrt::sleep(deadline - labrt::now() - self.time_left);
-        if let Some(finding) = early_timeout("client-0", "Get", began_at, self.time_left) {
-            Findings::of_run().fail(finding);
-        }
         Error::TimedOut
     }
 }
