@@ -34,7 +34,9 @@ pub(crate) fn serve(case: Case<'_>) -> io::Result<Judgement> {
         // The report's first line may be a finding, which has not cost the points, so send
         // what has: a violation of safety, or else the failed check.
         let violation = outcome.notes().safety_violation().map(Finding::to_string);
-        record.what = violation.or(outcome.failed_check.clone()).or(record.what);
+        let failed_check =
+            outcome.failed_check.as_ref().map(|line| outcome.with_wrong_answer(line));
+        record.what = violation.or(failed_check).or(record.what);
         grader.send(&nonce, &Line::RunEnded(Box::new(record)))?;
         last_nonce = nonce;
 

@@ -184,13 +184,13 @@ impl Outcome {
         crate::target::folder_of(test.name(), &self.name())
     }
 
-    /// Whether the run has failed, and has broken a safety rule: in the check that has ended it, or
-    /// in a violation that it has recorded on the way.
+    /// Whether the run has failed, and has broken a safety rule: in the check that has ended it, in
+    /// a violation that it has recorded on the way, or in an answer that it had not checked yet.
     #[doc(hidden)]
     pub fn broke_safety(&self) -> bool {
         let Verdict::Fail(report) = &self.verdict else { return false };
         let record = self.run.record.lock();
-        if record.notes.safety_violation().is_some() {
+        if record.notes.safety_violation().is_some() || record.notes.wrong_answer_line().is_some() {
             return true;
         }
         if let Some(declared_by_check) = record.concerns_safety {
@@ -201,6 +201,14 @@ impl Outcome {
             self.failure.as_ref().is_some_and(|failure| failure.kind == FailureKind::Breach);
         let has_voted_twice = self.failed_check.as_ref().unwrap_or(report).contains(SECOND_VOTE);
         has_broken_invariant || has_voted_twice
+    }
+
+    /// A line about the failure, followed by any wrong answer that the failure has hidden.
+    pub(crate) fn with_wrong_answer(&self, failure: &str) -> String {
+        match self.run.record.lock().notes.wrong_answer_line() {
+            Some(wrong_answer) => format!("{failure}; {wrong_answer}"),
+            None => failure.to_owned(),
+        }
     }
 
     /// The summary that tools get as JSON. The fields about a second run are left empty.
@@ -216,7 +224,7 @@ impl Outcome {
             skipped: self.skips.iter().cloned().collect(),
             kind: self.kind.map(|kind| kind.to_string()),
             at: self.cause.as_ref().and_then(|cause| cause.at.clone()),
-            what: self.verdict.first_line().map(str::to_owned),
+            what: self.verdict.first_line().map(|line| self.with_wrong_answer(line)),
             broke_safety: self.broke_safety(),
             hints: hints.map(str::to_owned).collect(),
             twice: false,

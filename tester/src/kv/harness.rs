@@ -21,6 +21,7 @@ use super::load::Budget;
 use super::op_log::{Op, OpLog};
 use super::partitioner::Partitioner;
 use super::verdict::{Legality, find_contradiction};
+use super::wrong_results::find_wrong_result;
 use crate::cluster::client::Client;
 use crate::cluster::group::Group;
 use crate::cluster::{Cluster, GROUP_0};
@@ -90,6 +91,11 @@ impl<A: Api> Harness<A> {
         let log = Arc::new(OpLog::new());
         let group = cluster.group(GROUP_0);
         write_after_run(&log);
+        current().check_answers_on_failure({
+            let log = Arc::clone(&log);
+            move || find_wrong_result::<A>(&log)
+        });
+
         let harness = Harness {
             cluster,
             group,

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use kvapi::Error;
 
 use super::harness::{Api, Harness};
-use super::op_log::{Answer, Op};
+use super::op_log::{Answer, Op, OpLog};
 use super::verdict::Legality;
 
 /// Whether the result claims something about the data.
@@ -48,11 +48,24 @@ impl<A: Api> Harness<A> {
 /// Whether no order of `ops` explains their answers, even if a Put that has returned `ErrMaybe` may
 /// take effect later or never. The checker is stricter, because a correct clerk returns that error
 /// only once the Put's version is used up.
-pub(super) fn has_wrong_result<A: Api>(mut ops: Vec<Op>) -> bool {
+pub(super) fn has_wrong_result<A: Api>(ops: Vec<Op>) -> bool {
+    judge_answers::<A>(ops) != Legality::Legal
+}
+
+/// Describes a wrong result in the history of a run that has failed for another reason.
+pub(super) fn find_wrong_result<A: Api>(log: &OpLog) -> Option<String> {
+    match judge_answers::<A>(log.with_checked_ops(<[Op]>::to_vec)) {
+        Legality::Illegal(why) => Some(format!("history is not linearizable: {why}")),
+        Legality::Legal | Legality::Undecided(_) => None,
+    }
+}
+
+/// Checks a history as if each error that claims nothing about the data were a timeout.
+fn judge_answers<A: Api>(mut ops: Vec<Op>) -> Legality {
     for (_, answer) in ops.iter_mut().filter_map(|op| op.returned.as_mut()) {
-        if *answer == Answer::Failed(Error::Maybe) {
+        if let Answer::Failed(Error::Maybe | Error::WrongLeader | Error::WrongGroup) = answer {
             *answer = Answer::Failed(Error::TimedOut);
         }
     }
-    A::judge(&ops) != Legality::Legal
+    A::judge(&ops)
 }

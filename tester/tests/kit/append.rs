@@ -15,7 +15,7 @@ use tester::kv::{Answer, Legality, Op, Request, judge_append_history, judge_hist
 use tester::lab_test;
 
 use crate::service::{Delivery, Flaw, kv_cluster};
-use crate::support::report_of;
+use crate::support::{assert_contains, report_of};
 
 fn op(client: i64, time: Range<u64>, request: Request, answer: Answer) -> Op {
     let returned = Some((Instant::from_nanos(time.end), answer));

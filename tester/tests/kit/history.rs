@@ -94,6 +94,34 @@ impl porcupine::Model for Echo {
     }
 }
 
+#[test]
+fn a_later_failure_does_not_hide_a_wrong_answer() {
+    let ends: [fn(); 2] =
+        [|| tester::fatal!("a call has no answer"), || labrt::sleep(Duration::from_secs(3600))];
+    for end in ends {
+        let run_with_answer = |answer: u64| {
+            tester::verdicts::run(Backend::Sim, 1, &TestOptions::default(), move || {
+                let history = History::new(&idle_cluster(1), Echo);
+                let _ = history.record(history.new_client(), 1, |_| Ok::<u64, ()>(answer));
+                end();
+            })
+        };
+
+        let right = run_with_answer(1);
+        assert!(!right.verdict.is_pass() && !right.broke_safety());
+
+        // The report still begins with the failure that has ended the run.
+        let wrong = run_with_answer(7);
+        assert!(wrong.broke_safety());
+        let lines: Vec<&str> = wrong.verdict.report().lines().collect();
+        assert_eq!(right.verdict.report().lines().next(), Some(lines[0]));
+        assert_eq!(
+            lines[1],
+            "also: history of 1 operations is not linearizable; this violates safety"
+        );
+    }
+}
+
 /// How a test ends, and the reason that it prints.
 #[derive(Clone, Copy, PartialEq)]
 enum Ending {

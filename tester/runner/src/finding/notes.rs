@@ -8,6 +8,7 @@
 //! S1 has lost the key k; this breaks the rule "…"    the first finding
 //! test scenario: a group restarts during a move      its scenario, if it has one
 //! then: Get(k) returns no value                      further findings, and then the failure
+//! also: history is not linearizable; …               a wrong answer that the failure has hidden
 //! at 3.200000 s in …                                 the other lines of the failure
 //! hint: is the shard part of the snapshot?           all hints
 //! warning: Get(k) sends nothing for 900 ms; …        the warnings, which may still be the cause
@@ -31,6 +32,8 @@ pub(crate) struct Notes {
     violation: Option<Finding>,
     /// The facts of the first check that has failed, if it has given any.
     failed_check: Option<Facts>,
+    /// A wrong answer that was found only after the run had failed for another reason.
+    wrong_answer: Option<String>,
 }
 
 impl Notes {
@@ -68,6 +71,15 @@ impl Notes {
 
     pub(crate) fn safety_violation(&self) -> Option<&Finding> {
         self.violation().filter(|finding| finding.is_safety)
+    }
+
+    pub(crate) fn set_wrong_answer(&mut self, description: &str) {
+        self.wrong_answer = Some(one_line(description));
+    }
+
+    /// The line about a wrong answer that the failure has hidden.
+    pub(crate) fn wrong_answer_line(&self) -> Option<String> {
+        self.wrong_answer.as_ref().map(|answer| format!("also: {answer}; this violates safety"))
     }
 
     /// Keeps the first warning about each rule.
@@ -152,6 +164,7 @@ impl Notes {
         for later_event in lines.iter_mut().skip(1) {
             later_event.insert_str(0, "then: ");
         }
+        lines.extend(self.wrong_answer_line());
         lines.extend(failure_lines);
         lines
     }

@@ -7,7 +7,8 @@
 //! 3. The test has recorded a violation ([`Run::record_violation`]).
 //!
 //! The report of a problem also includes the test's *findings*, which are the broken rules that it
-//! has noticed on the way.
+//! has noticed on the way. A failure may keep a test from checking the answers of its clients, so
+//! that is [made up for](Run::check_answers_on_failure) here.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,6 +55,10 @@ pub(super) struct SimulationDetails {
 pub(super) fn conclude(run: &Arc<Run>, ending: Ending) -> Outcome {
     let Ending { backend, problem, stopped_by, time, wall, simulation } = ending;
     let body_problem = problem_of_body(run, problem);
+    if body_problem.is_some() && run.record.lock().inconclusive.is_none() {
+        run.check_answers();
+    }
+
     let Totals { rpcs, bytes, ops } = run.totals();
     let record = run.record.lock();
 

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use porcupine::{Budget, Model, Options, Verdict, check_operations};
+use porcupine::{Budget, Model, Options, Report, Verdict, check_operations};
 use runner::{Stopwatch, current, fatal, inconclusive, skip_check};
 
 use super::{Log, to_operations};
@@ -27,6 +27,10 @@ use crate::recording;
 /// The wall-clock limit for a check on threads, where its time counts towards the test's limit. A
 /// simulation has no such limit, because the verdict would depend on the load of the machine.
 const TIME_ON_THREADS: Duration = Duration::from_secs(8);
+
+/// The steps for one partition of a history whose run has already failed. They are fewer than
+/// usual, because shrinking a schedule repeats a failure many times.
+const MAX_STEPS_AFTER_FAILURE: u64 = 1_000_000;
 
 /// A call that has been in progress for this many nanoseconds is named in a failure of liveness.
 const LONG_WAIT_NS: u64 = 1_000_000_000;
@@ -157,17 +161,47 @@ where
         match report.verdict() {
             Verdict::Ok => annotations.checker_success("linearizable", ""),
             Verdict::Illegal => {
-                // The operation at which the search stops may be a correct one, so it is left to
-                // the report to name those that contradict each other.
-                let part = report.first_illegal().filter(|part| !part.name.is_empty());
-                let what = part.map(|part| format!(" for {:?}", part.name)).unwrap_or_default();
-                let n = operations.len();
-                let message = format!("history of {n} operations is not linearizable{what}");
+                let what = illegal_part(&report);
+                let message = describe_illegal(&report, operations.len());
                 recording::fail_as_illegal(annotations, &what, &message);
             }
             Verdict::Unknown => end_out_of_budget(annotations, operations.len()),
         }
     }
+}
+
+impl<M: Model<Input: Clone, Output: Clone>> Log<M> {
+    /// Describes a violation among the answers that a failed run has left unchecked. The search has
+    /// [`MAX_STEPS_AFTER_FAILURE`], and as a backstop for slow models [`TIME_ON_THREADS`].
+    pub(super) fn find_wrong_answer(&self) -> Option<String> {
+        let operations = {
+            let ops = self.ops.lock();
+            if !ops.has_new_answers {
+                return None;
+            }
+            to_operations(&ops)
+        };
+
+        let stopwatch = Some(Stopwatch::start());
+        let stop = move || is_out_of_time(stopwatch);
+        let steps = Some(MAX_STEPS_AFTER_FAILURE);
+        let budget = Budget { steps, stop: Some(&stop), ..recording::budget() };
+        let options = Options { budget, ..Options::default() };
+        let report = check_operations(&self.model, &operations, &options).ok()?;
+        (report.verdict() == Verdict::Illegal).then(|| describe_illegal(&report, operations.len()))
+    }
+}
+
+/// Words the verdict on a history of `n` operations. The operation at which the search stops may be
+/// a correct one, so it is left to the report to name those that contradict each other.
+fn describe_illegal(report: &Report, n: usize) -> String {
+    format!("history of {n} operations is not linearizable{}", illegal_part(report))
+}
+
+/// ` for "k"`, or nothing if the history has only one part.
+fn illegal_part(report: &Report) -> String {
+    let part = report.first_illegal().filter(|part| !part.name.is_empty());
+    part.map(|part| format!(" for {:?}", part.name)).unwrap_or_default()
 }
 
 /// Whether the checker must give up. Only a run on real threads has a `stopwatch`.

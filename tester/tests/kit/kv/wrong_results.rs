@@ -80,6 +80,8 @@ fn a_put_that_gives_up_with_maybe_need_have_no_effect() {
 #[test]
 fn a_count_of_puts_violates_safety_only_if_no_maybe_explains_it() {
     fn check_count(harness: &KvHarness, result: ClientResult) {
+        // The Puts that `result` counts are made up, so the history lacks them.
+        harness.leave_unchecked("k");
         let is_reliable = true;
         let mut total = ClientResult::default();
         harness.check_put_concurrent(
@@ -106,4 +108,27 @@ fn an_unexpected_result_violates_safety_only_if_it_is_an_answer() {
         |error| simulate(move || check_result("Put", Err(error), Ok(()))).broke_safety();
     assert!(breaks_safety(Error::Version));
     assert!(!breaks_safety(Error::Maybe));
+}
+
+#[test]
+fn a_wrong_answer_violates_safety_although_a_timeout_ends_the_test() {
+    fn get_and_time_out(harness: &KvHarness) {
+        let clerk = harness.make_clerk();
+        let _ = harness.get(&clerk, "k");
+        let _ = harness.put(&clerk, "other", "v", Version::ZERO);
+    }
+
+    let put = Err(Error::TimedOut);
+    let never_written = Ok(("v".to_owned(), Version::new(1)));
+    assert!(is_unsafe(Scripted { get: never_written, put }, get_and_time_out));
+    assert!(!is_unsafe(Scripted { get: Err(Error::NoKey), put }, get_and_time_out));
+}
+
+/// No history contradicts such a clerk, so only the call itself can fail the test.
+#[test]
+fn a_clerk_that_refuses_every_put_fails_without_violating_safety() {
+    for error in [Error::TimedOut, Error::TooLarge] {
+        let clerk = Scripted { get: Err(Error::NoKey), put: Err(error) };
+        assert!(!is_unsafe(clerk, put_and_check_history), "{error}");
+    }
 }
