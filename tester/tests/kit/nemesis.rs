@@ -156,3 +156,15 @@ fn only_the_unknown_fields_of_a_fault_get_a_warning() {
         assert!(run.output.contains(&warning), "{}", run.output);
     }
 }
+
+/// A shrunk schedule is written anew, and would run under other rules if it lost them.
+#[test]
+fn a_schedule_keeps_its_rules_and_its_view() {
+    let text = r#"{"seed": 2, "servers": 3, "clients": 1, "operations": 4, "duration_ms": 5000,
+                   "faults": [], "rules": "paper", "view_ms": [1200, 4500]}"#;
+    let written = Schedule::from_json(text).unwrap().to_json();
+
+    let schedule = Schedule::from_json(&written).unwrap();
+    assert_eq!(schedule.view_ms, Some((1200, 4500)));
+    assert!(!schedule.tuning().rules.pre_vote, "{written}");
+}

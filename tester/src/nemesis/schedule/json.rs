@@ -5,14 +5,14 @@
 //!   "faults": [{ "at_ms": 500, "lasts_ms": 300, "kind": "crash", "who": "leader" }] }
 //! ```
 //!
-//! Besides the fields of [`Schedule`], a file may have the version of its `format`, and the fields
-//! of [`Setting`]. Any other field is an error at the top level, and a warning within a fault.
+//! Besides the fields of [`Schedule`], a file may have the version of its `format`. Any other field
+//! is an error at the top level, and a warning within a fault.
 
 use labrt::events::Format;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{Fault, Schedule, ScheduleError};
+use super::{Fault, RuleSet, Schedule, ScheduleError};
 
 impl Schedule {
     /// Reads a schedule from JSON.
@@ -24,13 +24,6 @@ impl Schedule {
         if let Some(format) = fields.remove("format") {
             Format::<1>::deserialize(format)?;
         }
-
-        // Check and remove the fields that `Schedule` would reject as unknown.
-        let mut setting = Map::new();
-        for name in ["rules", "view_ms"] {
-            setting.extend(fields.remove_entry(name));
-        }
-        Setting::deserialize(Value::Object(setting))?;
 
         let schedule = Schedule::deserialize(Value::from(fields))?;
         schedule.validate()?;
@@ -53,31 +46,14 @@ impl Schedule {
     }
 }
 
-/// The fields of a schedule file that [`Schedule`] lacks. They cannot be added to that type,
-/// because existing programs construct it field by field.
-#[derive(Deserialize)]
-struct Setting {
-    /// Restricts Raft to the rules of the paper.
-    rules: Option<Rules>,
-    /// The time span that `lab play` shows first. Here, only its form is checked.
-    #[serde(rename = "view_ms")]
-    _view_ms: Option<(u64, u64)>,
-}
-
-#[derive(PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Rules {
-    Paper,
-}
-
 /// Whether the current run follows a schedule that asks for the rules of the paper.
 pub(crate) fn asks_for_paper_rules() -> bool {
     let Some(text) = runner::current().input() else { return false };
-    serde_json::from_str::<Setting>(&text).is_ok_and(|setting| setting.rules == Some(Rules::Paper))
+    Schedule::from_json(&text).is_ok_and(|schedule| schedule.rules == Some(RuleSet::Paper))
 }
 
 /// Returns a warning for each field of a fault in the schedule file `text` that has no effect,
-/// usually because it is misspelt. It is not an error, because earlier releases accept such files.
+/// usually because it is misspelt. It is not an error, because saved files may have such fields.
 pub(crate) fn unknown_field_warnings(text: &str) -> Vec<String> {
     #[derive(Deserialize)]
     struct File {
