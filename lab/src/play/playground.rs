@@ -86,8 +86,13 @@ impl Playground {
     /// The page. Its first run follows the first scene.
     pub(super) fn page(&mut self) -> Result<String> {
         let mut scenes = scenes(&self.test.folder);
-        scenes.insert(0, serde_json::from_str(FIRST_SCHEDULE)?);
-        let data = self.run(FIRST_SCHEDULE)?;
+        let mut first_schedule: Value = serde_json::from_str(FIRST_SCHEDULE)?;
+        if let Some(bytes) = self.args.max_raft_state {
+            first_schedule["max_raft_state"] = json!(bytes);
+        }
+        let data = self.run(&first_schedule.to_string())?;
+        scenes.insert(0, first_schedule);
+
         let start =
             json!({ "package": self.test.package, "test": self.test.name(), "scenes": scenes });
         Ok(view::page::playground(&data, &start.to_string()))

@@ -65,6 +65,15 @@ impl List {
         self.grown.notify_all();
     }
 
+    fn snapshot(&self) -> Vec<u8> {
+        labgob::encode(&*self.numbers.lock()).expect("numbers can be encoded")
+    }
+
+    fn restore(&self, snapshot: &[u8]) {
+        *self.numbers.lock() = labgob::decode(snapshot).expect("a snapshot is a list of numbers");
+        self.grown.notify_all();
+    }
+
     /// Waits until `index` is applied, and returns it if that entry is `number`.
     fn wait_for(&self, index: u64, number: u64) -> Result<u64, String> {
         let mut numbers = self.numbers.lock();
@@ -96,9 +105,10 @@ fn play_schedule(schedule: &Schedule) {
     let rafts: Arc<Rafts> = Arc::new(Mutex::new(vec![None; servers]));
     let started = Arc::clone(&rafts);
     let options = ClusterOptions::new(servers).tuning(schedule.tuning());
+    let max_raft_state = schedule.max_raft_state;
     let cluster = Cluster::new(options, move |setup| {
         let me = setup.me;
-        let (raft, parts) = start_server(setup);
+        let (raft, parts) = start_server(setup, max_raft_state);
         started.lock()[me] = Some(raft);
         parts
     });
@@ -128,20 +138,32 @@ fn is_leader(rafts: &Rafts, group: &Group, server: usize) -> bool {
     raft.is_some_and(|raft| raft.state().is_leader())
 }
 
-/// Starts a server: its Raft, and the list of what Raft has committed.
-fn start_server(setup: ServerSetup) -> (Raft, Vec<Box<dyn Hosted>>) {
+/// Starts a server: its Raft, and the list of what Raft has committed. It takes a snapshot whenever
+/// its Raft state has reached `max_raft_state` bytes.
+fn start_server(setup: ServerSetup, max_raft_state: Option<usize>) -> (Raft, Vec<Box<dyn Hosted>>) {
     let ServerSetup { peers, me, persister, tuning, checks, .. } = setup;
+    let disk = persister.clone();
     let (raft, committed) = Raft::start(Options { peers, me, persister, tuning })
         .unwrap_or_else(|error| panic!("server {me}: {error}"));
     checks.watch(&raft);
 
     let list = Arc::new(List::default());
     let applier_list = Arc::clone(&list);
+    let applier_raft = raft.clone();
     labrt::spawn_named("list", move || {
         for message in &committed {
-            if let ApplyMsg::Command { index, command, .. } = message {
-                checks.applied(index.get(), &command);
-                applier_list.append(labgob::decode(&command).expect("only numbers are added"));
+            match message {
+                ApplyMsg::Command { index, command, .. } => {
+                    checks.applied(index.get(), &command);
+                    applier_list.append(labgob::decode(&command).expect("only numbers are added"));
+                    if max_raft_state.is_some_and(|limit| disk.raft_state_size() >= limit) {
+                        applier_raft.snapshot(index, applier_list.snapshot());
+                    }
+                }
+                ApplyMsg::Snapshot { index, data, .. } => {
+                    checks.applied_snapshot(index.get());
+                    applier_list.restore(&data);
+                }
             }
         }
     });

@@ -29,8 +29,13 @@ pub struct Page {
 impl Page {
     /// Opens the page on a run without faults. Returns `None` if no browser is installed.
     pub fn open() -> Option<Page> {
+        Page::open_with(&[])
+    }
+
+    /// Like [`Page::open`], with these arguments for `lab play`.
+    pub fn open_with(arguments: &[&str]) -> Option<Page> {
         let mut browser = Browser::start()?;
-        let server = Server::start(&[]);
+        let server = Server::start(arguments);
         browser.call("Page.navigate", json!({ "url": format!("http://{}/", server.address) }));
         browser.wait_for("document.body?.dataset.ready === '1'");
         Some(Page { browser, _server: server })
