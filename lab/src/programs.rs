@@ -38,7 +38,7 @@ pub fn run_to_end(
 }
 
 /// The command that starts `program`: through cargo if its sources are here, or else directly.
-fn command_for(program: &str) -> Result<Command> {
+pub(crate) fn command_for(program: &str) -> Result<Command> {
     let manifest = match program {
         "staff" => "grading/staff/Cargo.toml".to_owned(),
         // For example, `lab-explore` is in `lab/explore`.

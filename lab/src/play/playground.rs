@@ -38,14 +38,17 @@ impl Playground {
         Ok(Playground { test: (args.build)()?, worker: None, args })
     }
 
-    /// Parses a schedule and adds the package and the name of the test, which the page does not
-    /// choose.
+    /// Parses a schedule and adds what the page does not choose: the package and the name of the
+    /// test, and the planted bug.
     fn with_test_name(&self, schedule: &str) -> Result<Value> {
         let mut schedule: Value = serde_json::from_str(schedule)?;
         let fields = schedule.as_object_mut().context("a schedule must be a JSON object")?;
         let package = if self.test.package == NO_PACKAGE { "" } else { &self.test.package };
         fields.insert("package".to_owned(), json!(package));
         fields.insert("test".to_owned(), json!(self.test.name()));
+        if let Some(bug) = &self.args.bug {
+            fields.insert("bug".to_owned(), json!(bug));
+        }
         Ok(schedule)
     }
 
@@ -132,10 +135,10 @@ struct Worker {
 }
 
 impl Worker {
-    fn start(test: &Test, variables: &[(&str, String)]) -> Result<Worker> {
+    fn start(test: &Test, variables: &[(String, String)]) -> Result<Worker> {
         let key = report_key();
         let mut command = test.command();
-        command.envs(variables.iter().map(|(name, value)| (*name, value)));
+        command.envs(variables.iter().cloned());
         command.env("LAB_WORKER", "play").env("LAB_REPORT", &key);
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().context("cannot start the test")?;
@@ -169,5 +172,26 @@ impl Drop for Worker {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_schedule_names_the_planted_bug() {
+        let [package, part, path] = ["raft", "3a", "play::play"].map(str::to_owned);
+        let test = Test { package, part, path, binary: PathBuf::new(), folder: PathBuf::new() };
+        let args = Play {
+            build: Box::new(move || Ok(test.clone())),
+            variables: Vec::new(),
+            bug: Some("commits-earlier-terms".to_owned()),
+            max_raft_state: None,
+            port: 0,
+        };
+
+        let schedule = Playground::new(args).unwrap().with_test_name(FIRST_SCHEDULE).unwrap();
+        assert_eq!(schedule["bug"], "commits-earlier-terms");
     }
 }

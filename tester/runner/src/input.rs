@@ -13,4 +13,7 @@ pub struct InputHead {
     #[serde(default)]
     pub test: String,
     pub seed: u64,
+    /// The planted bug with which the run was made, if any.
+    #[serde(default)]
+    pub bug: Option<String>,
 }
