@@ -141,9 +141,8 @@ fn a_crash_that_the_check_tells_is_not_told_again() {
     trace.crash(SECOND, S0);
     let crashes_with = |text| {
         let nodes = vec!["server-0-0".to_owned()];
-        let mut evidence = one_step(SECOND, nodes.clone(), text);
-        evidence.nodes = nodes;
-        let steps = explain(&trace, Run::default(), evidence).story.steps;
+        let evidence = one_step(SECOND, nodes.clone(), text);
+        let steps = explain(&trace, Run { nodes, ..Run::default() }, evidence).story.steps;
         steps.iter().filter(|step| step.text.contains("crashes")).count()
     };
 
