@@ -20,6 +20,7 @@ mod merge;
 mod milestones;
 mod misbehaving;
 mod once;
+mod outputs;
 mod parts;
 #[cfg(unix)]
 mod play;
@@ -31,6 +32,7 @@ mod same_cause;
 mod seed_slices;
 mod service;
 mod shapes;
+mod skips;
 mod sweep;
 mod sweep_gaps;
 mod sweep_settings;

@@ -155,7 +155,7 @@ pub trait Model: Sync {
     /// Returns a copy of this model that is specialised to `history`, using what its responses
     /// reveal. The default, `None`, uses the model as it is.
     ///
-    /// It is called once, before the history is split and searched. The copy may reject a step that
+    /// It is called before the history is split and searched. The copy may reject a step that
     /// [`step`](Model::step) allows if no linearization *of this history* can contain it, or if
     /// none needs it (an operation that never returned may be left out). It may thus get
     /// [`Stuck`](crate::details::Stuck) earlier than the plain model, but must never reject a linearizable
@@ -191,6 +191,9 @@ pub trait Model: Sync {
     /// A history is linearizable if its restriction to each part is (Herlihy and Wing's locality;
     /// Horn and Kroening's P-compositionality). So each part is checked separately, starting from
     /// [`init`](Model::init). By default there is one part.
+    ///
+    /// Only real time orders the operations of different parts. If a client calls one at the
+    /// instant at which another returns, the two overlap, unless they use the same part.
     fn partition<'a>(&self, input: &'a Self::Input) -> Cow<'a, str> {
         Cow::Borrowed("")
     }
