@@ -80,8 +80,7 @@ pub trait StateMachine: Snapshot + Send + 'static {
     /// old build did: see [`upgraded`](StateMachine::upgraded).
     ///
     /// Once all servers run the new build, any request starts the activation, and may itself still
-    /// get the old behaviour. But if the type of requests has grown too, only a request that uses
-    /// the addition does so. Queries and snapshots activate nothing.
+    /// get the old behaviour. Queries and snapshots activate nothing.
     ///
     /// A new request needs no higher version. So servers may log `version 0 of the service is
     /// active`, and they may repeat such a line, as after a restart.

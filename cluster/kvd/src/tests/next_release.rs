@@ -226,7 +226,7 @@ fn servers_get_the_next_release_while_clients_write() {
     let clients: Vec<JoinHandle<u64>> =
         (0..3).map(|first| cluster.spawn_writer(first, &is_over)).collect();
 
-    // Before the first new request, the servers can be rolled back.
+    // While one server lacks the next release, the others can be rolled back.
     for build in [Build::Next, Build::Current] {
         for server in [1, 2] {
             cluster.restart_as(server, build);

@@ -34,7 +34,6 @@ impl Releases {
             if Announcement::is_in(command) {
                 let release = Announcement::decode(command)?.release;
                 self.own.check(&release).map_err(|problem| problem.to_string())?;
-                self.record_version(&release);
             } else if first_problem.is_none() {
                 let needs_decoding = *needs_decoding_cache
                     .entry(fingerprint)

@@ -75,9 +75,9 @@ macro_rules! build {
 }
 
 build!(build_0, version: 0, requests: [], fields: []);
-// Build 1 has a new version but no new request, so it is activated once all servers have it.
+// Build 1 has a new version, but no new request.
 build!(build_1, version: 1, requests: [], fields: [a]);
-// Build 2 adds a request, so it is activated when that is first sent.
+// Build 2 has a new version, and adds a request.
 build!(build_2, version: 2, requests: [Third], fields: [a b]);
 // Build 3 adds another request, and keeps the version.
 build!(build_3, version: 2, requests: [Third Fourth], fields: [a b c]);

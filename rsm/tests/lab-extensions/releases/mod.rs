@@ -174,3 +174,35 @@ fn a_new_request_that_waits_for_an_absent_member_delays_no_other() {
         group.cluster.cleanup();
     });
 }
+
+/// Otherwise the first use of the new request would reset the new fields, perhaps weeks after they
+/// came into use. The old request may arrive at any time after a failed attempt to activate.
+#[test]
+fn one_old_request_activates_a_build_that_adds_a_request() {
+    for_seeds_or_given!(6, |_| {
+        let is_reliable = true;
+        let group = Group::new(is_reliable);
+        let client = group.client();
+        client.call(Request::Old).unwrap();
+
+        // The leader's first attempt fails, because S2 is down. It waits a second for the answer.
+        let build = 2;
+        group.stop_all();
+        for server in [0, 1] {
+            group.start(server, build);
+        }
+        client.call(Request::Old).unwrap();
+        labrt::sleep(Duration::from_millis(random_range(1000..2500)));
+
+        // The rollout ends, and a single request follows.
+        group.start(2, build);
+        client.call(Request::Old).unwrap();
+        labrt::sleep(PROGRESS_TIME);
+
+        // The new fields must count both of these requests.
+        client.call(Request::Old).unwrap();
+        client.call(Request::Third).unwrap();
+        assert_eq!(group.check_agreement().counters, [2, 2]);
+        group.cluster.cleanup();
+    });
+}

@@ -12,10 +12,9 @@ use labrt::files::SimFolder;
 use rsm::exactly_once::Service;
 
 use super::fixture::{
-    ALL, Cluster, EXIT_FAILED, Program, arguments, assert_failed, member_list, restart, simulate,
+    ALL, Cluster, EXIT_FAILED, Program, arguments, assert_failed, member_list, simulate,
     simulate_once,
 };
-use super::warnings::{assert_no_warning, assert_warned, capture_warnings};
 use steps::{
     READ_BALANCE, assert_all_restart_with, assert_rejected, back_up, call, deposit_100,
     restart_all, restore_all, roll_out, roll_out_with, send_any_request, start_again,
@@ -49,13 +48,6 @@ fn a_new_request_is_rejected_until_all_servers_know_it() {
     simulate_once(FIRST, |cluster| {
         start_with_100(cluster);
         roll_out_with(cluster, MORE_REQUESTS, 100, |cluster| assert_rejected(cluster, SWAP));
-
-        // Nothing is activated yet, so a server can still go back.
-        send_any_request(cluster, 100);
-        for program in [FIRST, MORE_REQUESTS] {
-            cluster.program = program;
-            restart(cluster, 1, ALL);
-        }
 
         assert_eq!(call(cluster, SWAP), 0);
         assert_all_restart_with(cluster, 0);
@@ -91,7 +83,6 @@ fn a_new_field_of_the_state_keeps_what_new_requests_put_there() {
 #[test]
 fn a_new_behaviour_begins_only_after_the_rollout() {
     simulate_once(FIRST, |cluster| {
-        capture_warnings("is waiting");
         start_with_100(cluster);
         roll_out_with(cluster, WITH_FEE, 100, |cluster| {
             assert_eq!(deposit_100(cluster), 200);
@@ -101,26 +92,18 @@ fn a_new_behaviour_begins_only_after_the_rollout() {
         send_any_request(cluster, 100);
         assert_eq!(deposit_100(cluster), 199);
         assert_all_restart_with(cluster, 199);
-        assert_no_warning();
     });
 }
 
 #[test]
-fn a_new_behaviour_waits_for_the_new_request_of_its_build() {
+fn an_old_request_activates_a_build_that_adds_a_request() {
     simulate_once(FIRST, |cluster| {
-        capture_warnings("is waiting");
         start_with_100(cluster);
         roll_out_with(cluster, WITH_HIGHER_FEE, 100, |cluster| assert_rejected(cluster, READ));
-        assert_warned("version 2 of the service is waiting for a new request");
 
-        // Old requests neither activate the version nor repeat the warning.
         send_any_request(cluster, 100);
-        assert_eq!(deposit_100(cluster), 200);
-
-        call(cluster, READ);
-        assert_eq!(deposit_100(cluster), 290);
-        assert_all_restart_with(cluster, 290);
-        assert_no_warning();
+        assert_eq!(deposit_100(cluster), 190);
+        assert_all_restart_with(cluster, 190);
     });
 }
 
