@@ -107,8 +107,9 @@ pub trait StateMachine: Snapshot + Send + 'static {
     ///   `>=`, because a group can skip versions: a new one activates only that of its build.
     /// - Keep the old behaviour in `do_op` until every server has taken a snapshot after the
     ///   activation, and for as long as you may restore an older backup with this build. Otherwise
-    ///   acknowledged requests silently get other results. The command `snapshot` makes all servers
-    ///   take one (see docs/services/upgrade.md).
+    ///   acknowledged requests get other results, at which a server with sessions
+    ///   [withdraws](crate::exactly_once#servers-that-differ) if its replies show them. The command
+    ///   `snapshot` makes all servers take one (see docs/services/upgrade.md).
     ///
     /// Just before this call, all new fields of the state are reset to their defaults, because the
     /// servers may have executed earlier requests with different builds.
@@ -133,6 +134,16 @@ pub trait StateMachine: Snapshot + Send + 'static {
         Self: Sized,
     {
         restoration.replace(self, snapshot)
+    }
+
+    /// Internal: whether the servers compare their replies. The same wrappers set it.
+    #[doc(hidden)]
+    const HAS_RECEIPTS: bool = false;
+
+    /// Internal: what to compare of the last call of `do_op`. `None` after a duplicate.
+    #[doc(hidden)]
+    fn take_new_reply(&mut self) -> Option<crate::hooks::agreement::NewReply> {
+        None
     }
 
     /// Internal: the types to name in error messages. The same wrappers override it, so that a

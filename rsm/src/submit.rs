@@ -215,6 +215,7 @@ impl<M: StateMachine> Rsm<M> {
         match self.shared.raft.state() {
             status if status.is_stopped() => Err(SubmitError::ShutDown),
             status if !status.is_leader() => Err(SubmitError::WrongLeader),
+            _ if self.shared.hooks.has_withdrawn() => Err(SubmitError::WrongLeader),
             _ if self.shared.is_stopping.load(Ordering::Relaxed) => Err(SubmitError::Transferring),
             _ => Ok(()),
         }

@@ -24,11 +24,12 @@ impl<M: StateMachine> Rsm<M> {
     }
 
     /// Like [`with_machine`](Rsm::with_machine), but returns `None` if the machine is in use, or if
-    /// the server has stopped and may have left it half changed.
+    /// the server has withdrawn, or has stopped and may have left it half changed.
     #[doc(hidden)] // for a server's event loop
     pub fn try_with_machine<R>(&self, look: impl FnOnce(&M) -> R) -> Option<R> {
         let machine = self.shared.machine.try_lock()?;
-        if self.raft().state().is_stopped() { None } else { Some(look(&machine)) }
+        let is_unusable = self.raft().state().is_stopped() || self.has_withdrawn();
+        if is_unusable { None } else { Some(look(&machine)) }
     }
 
     /// How long a machine that keeps up usually needs for the entries that are committed now.

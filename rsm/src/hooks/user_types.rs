@@ -4,6 +4,7 @@ use std::any::type_name;
 
 use labgob::{Coverage, Flaw, RoundTrip};
 
+use super::agreement::ReplyType;
 use crate::StateMachine;
 use crate::exactly_once::Service;
 
@@ -18,18 +19,28 @@ pub struct UserTypes {
     check_request: TypeCheck,
     /// Set if the first stored value is the table of sessions, which holds replies.
     check_reply: Option<TypeCheck>,
+    pub(super) reply_type: ReplyType,
 }
 
 impl UserTypes {
     /// The types of a machine without a wrapper.
     pub(crate) fn of<M: StateMachine>() -> UserTypes {
         let check_request = labgob::check_type::<M::Request>;
-        UserTypes { machine_name: type_name::<M>(), check_request, check_reply: None }
+        UserTypes {
+            machine_name: type_name::<M>(),
+            check_request,
+            check_reply: None,
+            reply_type: ReplyType::UNKNOWN,
+        }
     }
 
     /// The types of a machine that is wrapped in sessions.
     pub(crate) fn of_service<M: Service>() -> UserTypes {
-        UserTypes { check_reply: Some(labgob::check_type::<M::Reply>), ..UserTypes::of::<M>() }
+        UserTypes {
+            check_reply: Some(labgob::check_type::<M::Reply>),
+            reply_type: ReplyType::of::<M::Reply>(),
+            ..UserTypes::of::<M>()
+        }
     }
 
     /// Checks the requests of `M`, which is the machine with all its wrappers.

@@ -49,6 +49,7 @@ use labgob::{Description, Fingerprint, NO_LIMIT, RoundTrip};
 
 use crate::exactly_once::handlers::Hosts;
 use crate::exactly_once::{ExactlyOnce, SessionEnded};
+use crate::hooks::agreement::NewReply;
 use crate::hooks::restoration::Restoration;
 use crate::hooks::user_types::UserTypes;
 use crate::queries::Queries;
@@ -118,6 +119,7 @@ impl<M: Timed> StateMachine for Clocked<M> {
 
     const VERSION: u32 = M::VERSION;
     const ANNOUNCES: bool = true;
+    const HAS_RECEIPTS: bool = true;
 
     fn do_op(&mut self, Stamped { stamp, request }: Self::Request) -> Self::Reply {
         self.clock.advance(stamp);
@@ -148,6 +150,10 @@ impl<M: Timed> StateMachine for Clocked<M> {
             return restoration.replace(&mut self.service, service_snapshot);
         }
         self.service.restore_saved(service_snapshot, restoration)
+    }
+
+    fn take_new_reply(&mut self) -> Option<NewReply> {
+        self.service.take_new_reply()
     }
 
     fn user_types() -> UserTypes {

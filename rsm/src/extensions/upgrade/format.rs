@@ -90,6 +90,11 @@ impl<M: StateMachine> Format<M> {
         self.releases().is_some_and(|releases| !releases.is_current()) || self.awaits_announcement()
     }
 
+    /// Whether the group is known to run this server's release, as of the last executed entry.
+    pub(crate) fn is_own_release_active(&self) -> bool {
+        self.releases().is_none_or(|releases| releases.is_current())
+    }
+
     /// Whether requests are waiting for an announcement.
     pub(crate) fn awaits_announcement(&self) -> bool {
         M::ANNOUNCES && self.announcer.queue.is_occupied()

@@ -61,7 +61,9 @@ fn is_readable<M: StateMachine>(fingerprint: Fingerprint) -> bool {
 
 /// Checks that this build can read both the request in `command` and its `fingerprint`.
 fn check_request<M: StateMachine>(command: &[u8], fingerprint: Fingerprint) -> Result<(), String> {
-    let why = match labgob::decode_with_limit::<Operation<M::Request>>(command, NO_LIMIT) {
+    // A receipt may follow the request.
+    let mut values = labgob::Decoder::with_limit(command, NO_LIMIT);
+    let why = match values.decode::<Operation<M::Request>>() {
         Ok(_) if is_readable::<M>(fingerprint) => return Ok(()),
         Ok(_) => String::new(),
         Err(error) => error.to_string(),

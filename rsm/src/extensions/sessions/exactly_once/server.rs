@@ -50,6 +50,24 @@ impl<M: Service> Server<M> {
         Ok(Server { rsm: Rsm::start_changing(options, directory, machine)? })
     }
 
+    /// Starts a server that keeps serving if its [replies differ](super#servers-that-differ), and
+    /// only logs that. Its state may contradict what clients were told, so use it only for the
+    /// repair in docs/servers/repair.md. Pass a `directory` if you normally call
+    /// [`start_changing`](Server::start_changing). The session `window` is [`SESSION_WINDOW`],
+    /// unless you normally call [`start_with_window`](Server::start_with_window).
+    ///
+    /// # Errors
+    /// The same as for [`start`](Server::start).
+    pub fn start_despite_differences(
+        options: Options,
+        directory: Option<raft::membership::Directory>,
+        machine: M,
+        window: u64,
+    ) -> Result<Server<M>, Error> {
+        let machine = ExactlyOnce::new(machine, window);
+        Ok(Server { rsm: Rsm::start_despite_differences(options, directory, machine)? })
+    }
+
     /// Checks that a server could start from the disk of a stopped server
     /// ([`check`](crate::check)). Returns the machine, with the state of the disk's snapshot.
     ///

@@ -1,0 +1,144 @@
+//! A *receipt* sums up a leader's replies to a range of entries. It follows a request in the log:
+//!
+//! ```text
+//!   │ Operation, a labgob value │ format: 1 │ range: 16 │ outline: 16 │ type of replies: 4 │
+//!   └────────────────────────── one command, with sizes in bytes ──────────────────────────┘
+//! ```
+//! Releases before 0.2.0 read only the operation, and this one ignores whatever else follows it. So
+//! receipts need no activation, and a server can go back to an earlier release. They have a fixed
+//! layout, because as labgob values they would cost more than all other steps of the comparison.
+//!
+//! Receipts are stored data. If you change what one means, or how an [`Outline`] is computed,
+//! change [`FORMAT`] too, so that each build ignores the receipts of the other.
+
+use labgob::{Coverage, Decoder, Fingerprint, NO_LIMIT};
+
+use super::outline::{Outline, mix};
+use crate::exactly_once::Saved;
+
+/// The first byte of a receipt.
+const FORMAT: u8 = 1;
+
+/// Identifies the definition of a type of replies.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct ReplyType(u32);
+
+impl ReplyType {
+    /// Stands for any type that could grow without getting another fingerprint.
+    pub(crate) const UNKNOWN: ReplyType = ReplyType(0);
+
+    pub(crate) fn of<R: Saved + 'static>() -> ReplyType {
+        if labgob::check_type::<R>() != Ok(Coverage::Complete) {
+            return ReplyType::UNKNOWN;
+        }
+        let outline = Outline::of(&Fingerprint::of::<R>()).expect("a fingerprint is a number");
+        ReplyType(outline.contents as u32)
+    }
+}
+
+#[derive(PartialEq, Eq, Debug)]
+pub(super) struct Receipt {
+    /// The index of the first entry that it covers.
+    pub(super) first: u64,
+    /// The index of the last one.
+    pub(super) last: u64,
+    /// How many of these entries had a [new reply](super::NewReply).
+    replies: u32,
+    // These four are those of an `Outline` of all the replies, cut to their low halves.
+    contents: u32,
+    order: u32,
+    fields: u32,
+    lists: u32,
+    reply_type: ReplyType,
+}
+
+impl Receipt {
+    /// The number of bytes that a receipt adds to a command.
+    pub(super) const BYTES: usize = 37;
+
+    /// A receipt for the entries `first..=last`, which has none of their replies yet.
+    pub(super) fn new(first: u64, last: u64, reply_type: ReplyType) -> Receipt {
+        Receipt { first, last, replies: 0, contents: 0, order: 0, fields: 0, lists: 0, reply_type }
+    }
+
+    /// Adds the next reply, in the order of the log.
+    pub(super) fn add(&mut self, reply: &Outline) {
+        self.replies += 1;
+        self.contents = mix(self.contents as u64, reply.contents) as u32;
+        self.order = self.order.wrapping_add(reply.order as u32);
+        self.fields = self.fields.wrapping_add(reply.fields as u32);
+        self.lists = self.lists.wrapping_add(reply.lists as u32);
+    }
+
+    /// Writes the fields in their order and in little endian, but `last` as its distance from
+    /// `first`, in 32 bits.
+    pub(super) fn append_to(&self, command: &mut Vec<u8>) {
+        let distance = (self.last - self.first) as u32;
+        let range = self.first as u128 | (distance as u128) << 64 | (self.replies as u128) << 96;
+        let outline = self.contents as u128
+            | (self.order as u128) << 32
+            | (self.fields as u128) << 64
+            | (self.lists as u128) << 96;
+
+        command.reserve_exact(Receipt::BYTES);
+        command.push(FORMAT);
+        command.extend_from_slice(&range.to_le_bytes());
+        command.extend_from_slice(&outline.to_le_bytes());
+        command.extend_from_slice(&self.reply_type.0.to_le_bytes());
+    }
+
+    /// The receipt that follows the request in `command`, if there is one that this build knows.
+    pub(super) fn find_in(command: &[u8]) -> Option<Receipt> {
+        let [FORMAT, rest @ ..] = &command[request_length(command)..] else { return None };
+        let (range, rest) = rest.split_first_chunk()?;
+        let (outline, rest) = rest.split_first_chunk()?;
+        let reply_type = rest.first_chunk()?;
+
+        let range = u128::from_le_bytes(*range);
+        let outline = u128::from_le_bytes(*outline);
+        let first = range as u64;
+        let distance = (range >> 64) as u32;
+        Some(Receipt {
+            first,
+            last: first.saturating_add(distance as u64),
+            replies: (range >> 96) as u32,
+            contents: outline as u32,
+            order: (outline >> 32) as u32,
+            fields: (outline >> 64) as u32,
+            lists: (outline >> 96) as u32,
+            reply_type: ReplyType(u32::from_le_bytes(*reply_type)),
+        })
+    }
+
+    /// Whether a server's `own` receipt for the same entries proves that its replies were others.
+    pub(super) fn is_contradicted_by(&self, own: &Receipt) -> bool {
+        if own.contents == self.contents && own.order == self.order {
+            return false;
+        }
+
+        // The server lacks some of the replies, for example because its snapshot covers them.
+        if own.replies != self.replies {
+            return false;
+        }
+
+        // A struct that has grown changes the hash, but it also raises the number of fields.
+        let has_same_type =
+            self.reply_type != ReplyType::UNKNOWN && own.reply_type == self.reply_type;
+        if !has_same_type && own.fields != self.fields {
+            return false;
+        }
+
+        // A build may replace a `Vec` by a `BTreeSet`, because labgob stores them alike. That
+        // changes the hash of the order, but also the number of lists.
+        own.contents != self.contents || own.lists == self.lists
+    }
+}
+
+/// The number of bytes in `command` that precede its receipt, which is all if it has none.
+pub(super) fn request_length(command: &[u8]) -> usize {
+    let mut values = Decoder::with_limit(command, NO_LIMIT);
+    match values.skip() {
+        Ok(_) => values.position(),
+        Err(_) => command.len(),
+    }
+}
