@@ -15,7 +15,7 @@ use rsm::queries::Queries;
 use rustix::fs::Mode;
 
 use super::hosted::Hosted;
-use super::{App, Kind};
+use super::{App, Kind, differences};
 use crate::client::{self, Client};
 use crate::config::{Config, Members, ServerOptions, Settings};
 use crate::identity::change_members;
@@ -42,6 +42,8 @@ enum Command {
         /// Format of the log on standard error [default: text]
         #[arg(long, value_enum)]
         log: Option<logs::Form>,
+        #[command(flatten)]
+        switch: differences::Switch,
     },
     /// Lists or changes the members while the cluster is running
     Member {
@@ -124,7 +126,7 @@ pub(crate) fn main<S: Kind>(
     }
 
     let log = match &command {
-        Command::Serve { log, options } => {
+        Command::Serve { log, options, .. } => {
             Some(logs::Form::chosen(*log, options.settings.config.as_deref()))
         }
         _ => None,
@@ -149,8 +151,11 @@ pub(crate) fn run<S: Kind>(
 fn execute<S: Kind>(app: App<'_, S>, command: Command, process: &Process) -> Exit {
     let name = S::Service::NAME;
     let outcome = match command {
-        Command::Serve { options, .. } => match options.with_file() {
-            Ok(options) => return host::serve(Hosted { app }, options, process),
+        Command::Serve { options, switch, .. } => match options.with_file() {
+            Ok(options) => {
+                let app = App { on_difference: switch.choice(process), ..app };
+                return host::serve(Hosted { app }, options, process);
+            }
             Err(problem) => return Exit::of(Err(problem), MISCONFIGURED),
         },
         Command::Member { servers, command } => {

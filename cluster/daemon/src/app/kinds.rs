@@ -9,6 +9,7 @@ use std::marker::PhantomData;
 use labrt::Persister;
 use raft::membership::Directory;
 use rsm::exactly_once::{self, ExactlyOnce, Service};
+use rsm::sessions::SESSION_WINDOW;
 use rsm::timed::{self, Clocked, Timed};
 use rsm::{Error, Options, Rsm, StateMachine};
 
@@ -23,6 +24,13 @@ pub trait Kind: Sized + 'static {
     /// Starts a server whose cluster can change its members.
     fn start(options: Options, directory: Directory, machine: Self::Service)
     -> Result<Self, Error>;
+
+    /// Starts such a server, which keeps serving if its replies differ from a leader's.
+    fn start_despite_differences(
+        options: Options,
+        directory: Directory,
+        machine: Self::Service,
+    ) -> Result<Self, Error>;
 
     /// The replica that this server runs.
     fn rsm(&self) -> &Rsm<Self::Machine>;
@@ -49,6 +57,14 @@ impl<M: Service> Kind for exactly_once::Server<M> {
         Self::start_changing(options, directory, machine)
     }
 
+    fn start_despite_differences(
+        options: Options,
+        directory: Directory,
+        machine: M,
+    ) -> Result<Self, Error> {
+        Self::start_despite_differences(options, Some(directory), machine, SESSION_WINDOW)
+    }
+
     fn rsm(&self) -> &Rsm<ExactlyOnce<M>> {
         self.rsm()
     }
@@ -72,6 +88,14 @@ impl<M: Timed> Kind for timed::Server<M> {
 
     fn start(options: Options, directory: Directory, machine: M) -> Result<Self, Error> {
         Self::start_changing(options, directory, machine)
+    }
+
+    fn start_despite_differences(
+        options: Options,
+        directory: Directory,
+        machine: M,
+    ) -> Result<Self, Error> {
+        Self::start_despite_differences(options, Some(directory), machine)
     }
 
     fn rsm(&self) -> &Rsm<Clocked<M>> {

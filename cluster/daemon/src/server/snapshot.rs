@@ -13,6 +13,7 @@ use labrpc::{CallError, Method};
 use crate::membership::changes::RETRY_INTERVAL;
 use crate::membership::group::present;
 use crate::membership::member_command::with_all_members;
+use crate::membership::report;
 use crate::server::running::Running;
 
 /// The command fails if a server does not answer for this long.
@@ -80,6 +81,7 @@ pub(crate) fn take_own(running: &impl Running) {
 ///
 /// # Errors
 /// If a member does not answer for 10 s, runs a build without this command, or takes too long.
+/// Also if one has withdrawn, but only once the others have their snapshots.
 pub fn run(options: wire::Options) -> anyhow::Result<String> {
     let (options, peers) = with_all_members(options)?;
     let endpoint = wire::Endpoint::for_operator(options)?;
@@ -94,8 +96,9 @@ pub fn run(options: wire::Options) -> anyhow::Result<String> {
     let mut logs = ask_all(ONLY_ASK)?;
     let target_index = logs.iter().map(|log| log.last_index).max().unwrap_or(0);
     let mut pause = RETRY_INTERVAL;
-    while let Some(LogExtent { id, .. }) = logs.iter().find(|log| log.snapshot_index < target_index)
-    {
+    let is_awaited =
+        |log: &&LogExtent| log.snapshot_index < target_index && !has_withdrawn(&endpoint, log.id);
+    while let Some(LogExtent { id, .. }) = logs.iter().find(is_awaited) {
         ensure!(
             began.elapsed() < SNAPSHOT_TIMEOUT,
             "server {id} has not saved a snapshot in time: see its /readyz and its log"
@@ -106,10 +109,17 @@ pub fn run(options: wire::Options) -> anyhow::Result<String> {
         logs = ask_all(ONLY_ASK)?;
     }
 
-    let lines = logs.iter().map(|log| {
-        format!("server {} has a snapshot up to entry {}\n", log.id, log.snapshot_index)
-    });
-    Ok(lines.collect())
+    let lines: String = logs.iter().map(|log| log.describe(target_index)).collect();
+    ensure!(
+        logs.iter().all(|log| log.snapshot_index >= target_index),
+        "not every server has a new snapshot (see docs/servers/repair.md):\n{}",
+        lines.trim_end()
+    );
+    Ok(lines)
+}
+
+fn has_withdrawn(endpoint: &wire::Endpoint, id: u32) -> bool {
+    report::ask(&endpoint.end(id)).is_some_and(|report| report.has_withdrawn)
 }
 
 /// Where the log of server `id` begins and ends.
@@ -118,6 +128,18 @@ struct LogExtent {
     /// The last index that its snapshot covers.
     snapshot_index: u64,
     last_index: u64,
+}
+
+impl LogExtent {
+    /// A line for the operator. Only a withdrawn server is left short of `target_index`.
+    fn describe(&self, target_index: u64) -> String {
+        let LogExtent { id, snapshot_index, .. } = *self;
+        if snapshot_index < target_index {
+            format!("server {id} has withdrawn, and takes no snapshot\n")
+        } else {
+            format!("server {id} has a snapshot up to entry {snapshot_index}\n")
+        }
+    }
 }
 
 /// Calls [`TakeSnapshot`] on server `id` until it answers, for at most [`SILENCE_TIMEOUT`].

@@ -5,6 +5,7 @@
 mod app;
 mod bootstrap;
 mod clients;
+mod differences;
 mod files;
 mod fixture;
 mod initial_state;

@@ -18,6 +18,7 @@ pub(crate) trait Executing: Send + Sync {
     fn longest_backlog(&self) -> Duration;
     fn machine_activity(&self) -> Option<(u64, &'static str)>;
     fn is_stopped(&self) -> bool;
+    fn has_withdrawn(&self) -> bool;
 }
 
 impl<R: Running> Executing for R {
@@ -35,6 +36,10 @@ impl<R: Running> Executing for R {
 
     fn is_stopped(&self) -> bool {
         self.rsm().raft().state().is_stopped()
+    }
+
+    fn has_withdrawn(&self) -> bool {
+        self.rsm().has_withdrawn()
     }
 }
 
@@ -63,6 +68,10 @@ impl MachineProgress {
 
     pub(super) fn is_stuck(&self) -> bool {
         self.server.upgrade().is_some_and(|server| self.stuck_watch.is_stuck(&*server))
+    }
+
+    pub(crate) fn has_withdrawn(&self) -> bool {
+        self.server.upgrade().is_some_and(|server| server.has_withdrawn())
     }
 
     pub(super) fn executed_index(&self) -> Index {

@@ -134,8 +134,9 @@ fn read_sum_with_wrong_build(cluster: &mut Cluster) -> u64 {
 /// Checks that the original build gets the right sum, and that a snapshot makes it permanent. The
 /// request may be lost only if it was not acknowledged.
 fn assert_right_build_recovers(cluster: &mut Cluster, is_acknowledged: bool) {
+    // The wrong build may have logged a receipt for its own replies.
     cluster.program = plain::<ORIGINAL>;
-    cluster.start(&[1]);
+    cluster.start_with(&[1], "--serve-despite-differences");
     cluster.run("snapshot", &[1], "");
     let sum = cluster.add(&[1], 0);
     assert!(sum == ORIGINAL + 1 || (sum == ORIGINAL && !is_acknowledged), "the sum is {sum}");

@@ -167,11 +167,11 @@ fn a_new_initial_state_changes_nothing_after_a_snapshot() {
 }
 
 #[test]
-fn a_new_initial_state_can_change_results_without_a_snapshot() {
+fn a_new_initial_state_is_noticed_without_a_snapshot() {
     simulate_once(FIRST, |cluster| {
         start_without_saved_initial_state(cluster);
         cluster.program = WITH_OPENING_BALANCE;
-        assert_all_restart_with(cluster, 150);
+        super::differences::assert_all_withdraw_after_restart(cluster);
     });
 }
 

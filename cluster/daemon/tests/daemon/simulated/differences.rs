@@ -1,0 +1,158 @@
+//! The procedures of docs/servers/repair.md for servers whose replies differ.
+
+use daemon::App;
+use rsm::StateMachine;
+use rsm::exactly_once::{Service, allow_withdrawals};
+use rsm::timed::LogTime;
+use serde::{Deserialize, Serialize};
+
+use super::fixture::{
+    ALL, Cluster, EXIT_FAILED, PLAIN, Program, arguments, assert_failed, member_list, metric,
+    restart, simulate, wait_for_page, wait_until_ready,
+};
+
+/// A sum with the stored type of the usual one, which multiplies each amount by `factor()`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename = "Sum")]
+struct Faulty<const IS_RANDOM: bool>(u64, LogTime);
+
+impl<const IS_RANDOM: bool> Faulty<IS_RANDOM> {
+    fn factor() -> u64 {
+        if IS_RANDOM { labrt::random_u64() >> 32 } else { 2 }
+    }
+}
+
+impl<const IS_RANDOM: bool> StateMachine for Faulty<IS_RANDOM> {
+    type Request = (u64, String);
+    type Reply = u64;
+
+    fn do_op(&mut self, (more, _): (u64, String)) -> u64 {
+        self.0 += Self::factor() * more;
+        self.0
+    }
+}
+
+impl<const IS_RANDOM: bool> Service for Faulty<IS_RANDOM> {
+    const NAME: &'static str = "Sum";
+}
+
+/// A build in which somebody has edited what the request does.
+const EDITED: Program =
+    |line, process| App::plain(Faulty::<false>::default()).run(arguments(line), process);
+
+/// A build that is not deterministic.
+const RANDOM: Program =
+    |line, process| App::plain(Faulty::<true>::default()).run(arguments(line), process);
+
+/// What `/readyz` says on a server that differs.
+const WITHDRAWN: &str = "this server has withdrawn";
+
+/// Restarts a server with further options, without waiting for it.
+fn restart_with(cluster: &mut Cluster, id: u8, options: &str) {
+    cluster.kill(id);
+    cluster.serve(id, &format!("--cluster {} {options}", member_list(ALL)));
+}
+
+fn wait_until_withdrawn(id: u8) {
+    wait_for_page(id, "/readyz", WITHDRAWN);
+    assert_eq!(metric(id, "sum_replies_differ"), 1);
+}
+
+/// Restarts all servers with the cluster's present program, whose replies must differ.
+pub fn assert_all_withdraw_after_restart(cluster: &mut Cluster) {
+    allow_withdrawals();
+    for &id in ALL {
+        restart_with(cluster, id, "");
+    }
+    for &id in ALL {
+        wait_for_page(id, "/readyz", WITHDRAWN);
+    }
+}
+
+fn others(id: u8) -> impl Iterator<Item = u8> {
+    ALL.iter().copied().filter(move |other| *other != id)
+}
+
+/// Gives the state of the server `kept` to the two others, which have withdrawn. Then rolls out the
+/// correct build, and checks that each server agrees on that state.
+fn spread_state_of(cluster: &mut Cluster, kept: u8, sum: u64) {
+    let exit = cluster.try_run("snapshot", ALL, "");
+    assert_failed(&exit, EXIT_FAILED, &format!("server {kept} has a snapshot up to entry"));
+    for id in others(kept) {
+        assert_failed(&exit, EXIT_FAILED, &format!("server {id} has withdrawn"));
+    }
+
+    cluster.program = PLAIN;
+    for id in others(kept) {
+        cluster.lose_disk(id);
+        cluster.serve(id, &format!("--cluster {}", member_list(ALL)));
+        wait_until_ready(id);
+    }
+    restart(cluster, kept, ALL);
+
+    assert_eq!(cluster.add(ALL, 1), sum + 1);
+    assert_eq!(cluster.add(ALL, 0), sum + 1);
+    for &id in ALL {
+        wait_until_ready(id);
+        assert_eq!(metric(id, "sum_replies_differ"), 0);
+    }
+}
+
+#[test]
+fn edited_servers_are_not_ready_until_they_get_the_previous_build() {
+    simulate(PLAIN, |cluster| {
+        allow_withdrawals();
+        cluster.start(ALL);
+        assert_eq!(cluster.add(ALL, 5), 5);
+        assert_eq!(cluster.add(ALL, 0), 5);
+
+        // The service lasts as long as one server has the right build.
+        cluster.program = EDITED;
+        for &id in ALL {
+            assert_eq!(cluster.add(ALL, 0), 5);
+            restart_with(cluster, id, "");
+            wait_until_withdrawn(id);
+        }
+        assert_eq!(cluster.try_run("call", ALL, r#"[0,""]"#).code, EXIT_FAILED);
+
+        cluster.program = PLAIN;
+        for &id in ALL {
+            restart(cluster, id, ALL);
+            assert_eq!(cluster.add(ALL, 0), 5);
+        }
+    });
+}
+
+#[test]
+fn the_state_of_a_leader_whose_followers_differ_is_saved() {
+    simulate(RANDOM, |cluster| {
+        allow_withdrawals();
+        cluster.start(ALL);
+        let sum = cluster.add(ALL, 1);
+        assert_eq!(cluster.add(ALL, 0), sum);
+
+        let leader = cluster.leader();
+        for id in others(leader) {
+            wait_until_withdrawn(id);
+        }
+        wait_until_ready(leader);
+        spread_state_of(cluster, leader, sum);
+    });
+}
+
+#[test]
+fn the_switch_on_one_server_brings_back_a_service_whose_servers_all_differ() {
+    simulate(RANDOM, |cluster| {
+        allow_withdrawals();
+        cluster.start(ALL);
+        cluster.add(ALL, 1);
+        cluster.add(ALL, 0);
+        assert_all_withdraw_after_restart(cluster);
+
+        restart_with(cluster, 2, "--serve-despite-differences");
+        wait_until_ready(2);
+        assert_eq!(metric(2, "sum_replies_differ"), 1);
+        let sum = cluster.add(ALL, 0);
+        spread_state_of(cluster, 2, sum);
+    });
+}
