@@ -19,6 +19,7 @@ pub(crate) trait Executing: Send + Sync {
     fn machine_activity(&self) -> Option<(u64, &'static str)>;
     fn background_snapshot(&self) -> Option<Index>;
     fn is_stopped(&self) -> bool;
+    fn has_withdrawn(&self) -> bool;
 }
 
 impl<R: Running> Executing for R {
@@ -40,6 +41,10 @@ impl<R: Running> Executing for R {
 
     fn is_stopped(&self) -> bool {
         self.rsm().raft().state().is_stopped()
+    }
+
+    fn has_withdrawn(&self) -> bool {
+        self.rsm().has_withdrawn()
     }
 }
 
@@ -68,6 +73,10 @@ impl MachineProgress {
 
     pub(super) fn is_stuck(&self) -> bool {
         self.server.upgrade().is_some_and(|server| self.stuck_watch.is_stuck(&*server))
+    }
+
+    pub(crate) fn has_withdrawn(&self) -> bool {
+        self.server.upgrade().is_some_and(|server| server.has_withdrawn())
     }
 
     pub(super) fn executed_index(&self) -> Index {
