@@ -173,6 +173,9 @@ start_kvd() { # id
 
 run_kvd() {
     local leader
+    for id in 1 2 3; do
+        "$bin/kvd" init --id "$id" --cluster "$members" --data "$data/servers/kvd-$id" >/dev/null
+    done
     for id in 1 2 3; do start_kvd "$id"; done
     measure kvd $((port + 6))
     if command -v redis-benchmark >/dev/null; then

@@ -15,6 +15,8 @@ pub enum Advice {
     Wait,
     /// Start these servers, with their data if they had any.
     Start(Vec<u32>),
+    /// All servers have empty data directories: mount their volumes, unless the cluster is new.
+    MountVolumes,
     /// Start this server again as it is.
     Restart(u32),
     /// The servers were given different members: correct their options.
@@ -25,6 +27,8 @@ pub enum Advice {
     Refill(u32),
     /// Bootstrap a new cluster from the directory of a remaining server.
     Restore,
+    /// New servers have different initial states: run `init` again for those that are wrong.
+    RepeatInit,
     /// The server is no longer a member: leave it off, or let it join under a new id.
     Retire,
     /// Free space on the disks of these servers.
@@ -83,6 +87,10 @@ pub(crate) fn format_ids(ids: &[u32]) -> String {
 pub(crate) const IF_LOST: &str = "If most servers have lost their data permanently, stop all \
      servers, and restore the data directory of a surviving one on all of them";
 
+/// Added to the messages of a server with an empty data directory that has found no cluster.
+pub(crate) const IF_NEW: &str = "If you are creating a new cluster, stop this server, run the \
+     command `init` with the same options, and start it again";
+
 impl fmt::Display for History {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "server {}", self.server)?;
@@ -104,6 +112,9 @@ impl fmt::Display for Advice {
                  of a running member",
                 format_ids(ids)
             ),
+            Advice::MountVolumes => {
+                f.write_str("If the cluster had data, check that the volumes are mounted")
+            }
             Advice::Restart(id) => write!(f, "Restart server {id} without changing anything"),
             Advice::EditOptions => f.write_str(
                 "Give all servers the same --cluster, or start a new server with --join",
@@ -119,6 +130,11 @@ impl fmt::Display for Advice {
             Advice::Restore => f.write_str(
                 "Recover the lost data directories, or stop all servers, and restore the data \
                  directory of a surviving one on all of them (the command `restore`)",
+            ),
+            Advice::RepeatInit => f.write_str(
+                "Stop the server that is wrong, move its data directory aside, and run `init` \
+                 again with the same build and settings as on the others. If those are equal, see \
+                 \"The initial state\" in docs/services/stored-types.md",
             ),
             Advice::Retire => f.write_str(
                 "To use the machine again, move its data directory aside and join with a new id",

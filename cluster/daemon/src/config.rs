@@ -70,14 +70,14 @@ pub struct Settings {
     #[arg(long)]
     #[serde(default)]
     pub insecure: bool,
-    /// Keep everything in memory. A restarted server forgets its votes, so use this only for
-    /// experiments
+    /// Keep everything in memory, without `init`. A restarted server forgets its votes, so use this
+    /// only for experiments
     #[arg(long)]
     #[serde(default)]
     pub unsafe_memory: bool,
 }
 
-/// All options of the command `serve`.
+/// All options of the commands `serve` and `init`.
 #[derive(Clone, Default, Debug, clap::Args, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -91,11 +91,6 @@ pub struct ServerOptions {
     /// Serve /livez, /readyz and /metrics over HTTP at this address, without authentication
     #[arg(long, value_name = "ADDRESS")]
     pub metrics: Option<String>,
-    /// Bootstrap a new cluster only together with all servers in --cluster, not with a majority,
-    /// so that servers whose volumes are not mounted yet cannot bootstrap one
-    #[arg(long)]
-    #[serde(default)]
-    pub wait_for_all: bool,
     /// The largest number of connected clients. Each takes two threads and four file descriptors
     /// [default: 4096, or fewer if the limit for open files or for threads is too low]
     #[arg(long, value_name = "NUMBER")]
@@ -115,7 +110,6 @@ impl ServerOptions {
             settings: self.settings.or(file.settings),
             join: self.join.or(file.join),
             metrics: self.metrics.or(file.metrics),
-            wait_for_all: self.wait_for_all || file.wait_for_all,
             max_clients: self.max_clients.or(file.max_clients),
             log_in_file: file.log_in_file,
         })
@@ -229,32 +223,6 @@ impl Config {
     /// Whether `address` resolves to exactly the addresses at which this server listens.
     pub(crate) fn listens_at(&self, address: &str) -> bool {
         labrt::net::resolve(address).is_ok_and(|resolved| resolved == self.listen)
-    }
-}
-
-/// Which servers with empty data directories may bootstrap a cluster. They cannot tell a first
-/// start from volumes that are not mounted yet.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
-pub enum Founding {
-    /// Bootstrap as soon as all listed servers are present, or with a majority of them after
-    /// waiting 3 s.
-    #[default]
-    Majority,
-    /// Only all listed servers together (`--wait-for-all`).
-    All,
-    /// Not this server: it joins a running cluster (`--join`).
-    Never,
-}
-
-impl Founding {
-    /// The value that corresponds to `--join` and `--wait-for-all`.
-    pub fn of(joins: bool, waits_for_all: bool) -> Founding {
-        match (joins, waits_for_all) {
-            (true, _) => Founding::Never,
-            (false, true) => Founding::All,
-            (false, false) => Founding::Majority,
-        }
     }
 }
 

@@ -10,9 +10,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use daemon::config::{ServerOptions, Settings};
+use daemon::{Exit, host, identity};
 use serde_json::json;
 
 use crate::client::Client;
+use crate::server::Kvd;
 
 /// The options of `kvd local`.
 #[derive(Debug, clap::Args)]
@@ -49,6 +52,8 @@ impl Servers {
         let members = (1..).zip(addresses).map(|(id, address)| format!("{id}={address}"));
         let members = members.collect::<Vec<String>>().join(",");
         fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+
+        init_if_new(addresses.len(), &members, dir)?;
 
         let mut servers = Servers { processes: Vec::new() };
         for id in 1..=addresses.len() {
@@ -113,16 +118,12 @@ impl Drop for Servers {
     }
 }
 
-/// Runs three servers until Ctrl-C, or until all have exited.
+/// Runs three servers until Ctrl-C, or until all have exited. Each gets `--record` if there is a
+/// directory for it.
 ///
 /// # Errors
 /// If a server cannot start. The message includes the last lines of its log.
-pub fn run(options: &Local) -> anyhow::Result<()> {
-    run_recording(options, None)
-}
-
-/// [`run`], with `--record` for each server if there is a directory for it.
-pub(crate) fn run_recording(options: &Local, record: Option<&Path>) -> anyhow::Result<()> {
+pub(crate) fn run(options: &Local, record: Option<&Path>) -> anyhow::Result<()> {
     let Local { dir, port } = options;
     let addresses = addresses_from(*port)?;
     ensure_free(&addresses)?;
@@ -194,6 +195,35 @@ fn print_instructions(options: &Local, addresses: &[String], leader: &str) {
 
 fn log_path(dir: &Path, id: usize) -> PathBuf {
     dir.join(format!("{id}.log"))
+}
+
+/// Runs `kvd init` for the empty data directories in `dir`, unless any belongs to a cluster. An
+/// empty one has then lost its data, and recovers from the others.
+fn init_if_new(server_count: usize, members: &str, dir: &Path) -> anyhow::Result<()> {
+    let data_dirs: Vec<PathBuf> = (1..=server_count).map(|id| dir.join(id.to_string())).collect();
+    for data in &data_dirs {
+        if identity::has_cluster(data)? {
+            return Ok(());
+        }
+    }
+
+    for (id, data) in (1..).zip(data_dirs) {
+        // An earlier run may have been interrupted after some of the directories.
+        if !identity::is_vacant(&data)? {
+            continue;
+        }
+        let server = Settings {
+            id: Some(id),
+            cluster: Some(members.parse()?),
+            data: Some(data),
+            ..Settings::default()
+        };
+        let mut options = ServerOptions::default();
+        options.settings = server;
+        let Exit { code, text, .. } = host::init(Kvd::new(None), options);
+        ensure!(code == 0, "server {id}: {text}");
+    }
+    Ok(())
 }
 
 /// Starts this program again, as server `id`.

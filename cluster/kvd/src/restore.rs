@@ -32,9 +32,8 @@ pub fn restore(config: &Config, from: &Path) -> anyhow::Result<String> {
 fn restore_directory(config: &Config, from: &Path) -> anyhow::Result<String> {
     let description =
         backup::check(from).map_err(|error| identity::unreadable_backup(from, error))?;
-    identity::restore_with(config, from, |disk| {
-        Ok(Rsm::replay(disk, Store::default(), skip_lost_revisions)?)
-    })?;
+    let replay = |disk| Ok(Rsm::replay(disk, Store::default(), skip_lost_revisions)?);
+    identity::restore(config, Backup::Replayed(from, Box::new(replay)))?;
     Ok(description)
 }
 

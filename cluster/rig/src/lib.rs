@@ -30,5 +30,5 @@ pub use open_files::{in_own_process, raise_file_limit};
 pub use ports::Ports;
 pub use process::{Process, is_installed, kill, succeeds, text, this_test};
 pub use proxy::{Conditions, Proxy};
-pub use servers::Servers;
+pub use servers::{Servers, init};
 pub use wait::{wait_for, wait_for_ok, wait_until};

@@ -6,6 +6,7 @@
 
 use std::cell::{RefCell, RefMut};
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -84,6 +85,21 @@ impl Servers {
         self.processes.borrow_mut().insert(id, Process::spawn(command.stderr(log)));
     }
 
+    /// Like [`spawn`](Servers::spawn), for one of a cluster's first servers. Runs [`init`] before
+    /// its first start, so a server that loses its data directory later starts with an empty one.
+    #[track_caller]
+    pub fn spawn_founder(&self, id: usize, command: &mut Command) {
+        if self.is_new(id) {
+            init(command);
+        }
+        self.spawn(id, command);
+    }
+
+    /// Whether a server has never been started, and has no data directory.
+    pub fn is_new(&self, id: usize) -> bool {
+        !self.log_file(id).exists() && !self.data(id).exists()
+    }
+
     /// Waits until a server that was just spawned listens, and returns its address.
     #[track_caller]
     pub fn listens_at(&self, id: usize) -> SocketAddr {
@@ -139,4 +155,24 @@ impl Servers {
     pub fn wait_until(&self, what: &str, holds: impl FnMut() -> bool) {
         crate::wait_until(what, self.timeout, holds);
     }
+}
+
+/// Runs the command `init` with the options of `server`, a command that starts a server. The word
+/// `init` replaces `serve` or, as kvd has no such word, goes before `--id`. Panics if it fails.
+#[track_caller]
+pub fn init(server: &Command) {
+    let mut arguments: Vec<&OsStr> = server.get_args().collect();
+    let position = arguments.iter().position(|word| *word == "serve" || *word == "--id");
+    let position = position.expect("the command starts a server");
+    if arguments[position] == "serve" {
+        arguments.remove(position);
+    }
+    arguments.insert(position, "init".as_ref());
+
+    let mut init = Command::new(server.get_program());
+    init.args(arguments).envs(server.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    if let Some(dir) = server.get_current_dir() {
+        init.current_dir(dir);
+    }
+    crate::succeeds(&mut init);
 }

@@ -1,4 +1,5 @@
-//! The service as processes: `jobs serve` runs a server, `jobs call` sends a request or a query.
+//! The service as processes: `jobs init` prepares a server of a new cluster, `jobs serve` runs
+//! it, and `jobs call` sends a request or a query.
 
 use jobs::machine::Jobs;
 

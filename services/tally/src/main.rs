@@ -1,4 +1,5 @@
-//! The service as processes: `tally serve` runs a server, `tally call` sends a request.
+//! The service as processes: `tally init` prepares a server of a new cluster, `tally serve` runs
+//! it, and `tally call` sends a request.
 
 use tally::machine::Tally;
 

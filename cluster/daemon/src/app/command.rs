@@ -35,14 +35,11 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Prepares the empty data directory of a server for a new cluster. Run it once for each of the
+    /// first servers, with the options of `serve`
+    Init(Server),
     /// Runs one server until SIGINT or SIGTERM
-    Serve {
-        #[command(flatten)]
-        options: ServerOptions,
-        /// Format of the log on standard error [default: text]
-        #[arg(long, value_enum)]
-        log: Option<logs::Form>,
-    },
+    Serve(Server),
     /// Lists or changes the members while the cluster is running
     Member {
         #[command(flatten)]
@@ -66,6 +63,16 @@ enum Command {
     Certs(certs::Command),
     /// Sends one request and prints the reply
     Call(Call),
+}
+
+/// The options of one server.
+#[derive(Args)]
+struct Server {
+    #[command(flatten)]
+    options: ServerOptions,
+    /// Format of the log on standard error [default: text]
+    #[arg(long, value_enum)]
+    log: Option<logs::Form>,
 }
 
 #[derive(Args)]
@@ -119,12 +126,12 @@ pub(crate) fn main<S: Kind>(
 ) -> ExitCode {
     let Arguments { command } = Arguments::parse_from(arguments);
     // These commands write to a data directory, whose files must be as private as a server's.
-    if matches!(command, Command::Restore { .. } | Command::Members(_)) {
+    if matches!(command, Command::Init(_) | Command::Restore { .. } | Command::Members(_)) {
         rustix::process::umask(Mode::RWXG | Mode::RWXO);
     }
 
     let log = match &command {
-        Command::Serve { log, options } => {
+        Command::Serve(Server { log, options }) => {
             Some(logs::Form::chosen(*log, options.settings.config.as_deref()))
         }
         _ => None,
@@ -144,12 +151,16 @@ pub(crate) fn run<S: Kind>(
     }
 }
 
-/// Executes a parsed command. An invalid configuration file of `serve`, or invalid JSON of `call`,
-/// exits with [`MISCONFIGURED`]. The default for the other errors is [`FAILED`].
+/// Executes a parsed command. An invalid configuration file of `init` or `serve`, or invalid JSON
+/// of `call`, exits with [`MISCONFIGURED`]. The default for other errors is [`FAILED`].
 fn execute<S: Kind>(app: App<'_, S>, command: Command, process: &Process) -> Exit {
     let name = S::Service::NAME;
     let outcome = match command {
-        Command::Serve { options, .. } => match options.with_file() {
+        Command::Init(Server { options, .. }) => match options.with_file() {
+            Ok(options) => return host::init(Hosted { app }, options),
+            Err(problem) => return Exit::of(Err(problem), MISCONFIGURED),
+        },
+        Command::Serve(Server { options, .. }) => match options.with_file() {
             Ok(options) => return host::serve(Hosted { app }, options, process),
             Err(problem) => return Exit::of(Err(problem), MISCONFIGURED),
         },

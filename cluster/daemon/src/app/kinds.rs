@@ -71,7 +71,7 @@ impl<M: Timed> Kind for timed::Server<M> {
     type Machine = Clocked<M>;
 
     fn start(options: Options, directory: Directory, machine: M) -> Result<Self, Error> {
-        Self::start_changing(options, directory, machine)
+        Self::start_changing(options, directory, machine).map_err(mention_time)
     }
 
     fn rsm(&self) -> &Rsm<Clocked<M>> {
@@ -79,7 +79,7 @@ impl<M: Timed> Kind for timed::Server<M> {
     }
 
     fn check(disk: &Persister, machine: M) -> Result<M, Error> {
-        Self::check(disk, machine)
+        Self::check(disk, machine).map_err(mention_time)
     }
 
     fn replay(disk: Persister, machine: M, change: fn(&mut M)) -> Result<Vec<u8>, Error> {
@@ -88,6 +88,21 @@ impl<M: Timed> Kind for timed::Server<M> {
 
     fn ignores_time() -> bool {
         false
+    }
+}
+
+/// How to open the data of a service that has gained [`Timed`].
+pub(super) const WITHOUT_TIME: &str = "A cluster that began without time cannot gain it: to open \
+     its data, build the service without `impl Timed`, and start it with App::plain or \
+     App::with_queries";
+
+/// Adds a likely cause to the error of a timed server that cannot read its data.
+fn mention_time(error: Error) -> Error {
+    match error {
+        Error::Raft(raft::Error::Unreadable(reason)) => {
+            raft::Error::Unreadable(format!("{reason}. {WITHOUT_TIME}")).into()
+        }
+        other => other,
     }
 }
 

@@ -1,8 +1,8 @@
 //! Keeps a client with the cluster that it has reached first.
 //!
-//! A cluster's name does not identify it: a server that was started with `--cluster` instead of
-//! `--join` bootstraps a second cluster of the same name, and would acknowledge writes that the
-//! first one never sees. So a client compares the [`ClusterId`] of each server before it calls it.
+//! A cluster's name does not identify it: an address may lead to a second cluster of the same name,
+//! such as one for testing, which would acknowledge writes that the first one never sees. So a
+//! client compares the [`ClusterId`] of each server before it calls it.
 //!
 //! It changes its cluster only if most of its servers belong to one other cluster, and then only in
 //! two cases: that cluster was restored from a backup, or the client has never seen the first one
@@ -21,7 +21,7 @@ pub(crate) type ClusterDigest = Option<u64>;
 #[serde(default)]
 pub struct ClusterId {
     pub(crate) id: ClusterDigest,
-    /// The cluster was certainly not restored. Earlier releases do not say.
+    /// The cluster was certainly not restored.
     pub(crate) began_empty: bool,
 }
 

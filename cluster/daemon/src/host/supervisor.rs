@@ -30,8 +30,7 @@ pub(super) fn supervise<R: Running>(
     add_port: impl Fn(Listener),
 ) {
     let raft = running.rsm().raft();
-    let mut duties =
-        LeaderDuties { running, group, started_at: labrt::now(), next_handover: labrt::now() };
+    let mut duties = LeaderDuties { running, group, next_handover: labrt::now() };
     let mut repair = Repair::default();
 
     watch(config, group, running.rsm(), |new_listener| {
@@ -51,8 +50,6 @@ pub(super) fn supervise<R: Running>(
 struct LeaderDuties<'a, R> {
     running: &'a R,
     group: &'a Group,
-    /// When this server started.
-    started_at: Instant,
     /// The earliest time for the next attempt to transfer the leadership.
     next_handover: Instant,
 }
@@ -64,15 +61,7 @@ impl<R: Running> LeaderDuties<'_, R> {
     fn ensure_entry_in_own_term(&self) {
         let (term, last_entry) =
             self.running.rsm().raft().inspect(|node| (node.term(), node.last()));
-        if last_entry.term == term {
-            return;
-        }
-
-        // The very first entry is delayed, because a server that starts late can vote immediately
-        // only while the log is empty.
-        let awaits_late_starts =
-            last_entry.index.get() == 0 && self.started_at.elapsed() < R::LATE_STARTS;
-        if !awaits_late_starts {
+        if last_entry.term != term {
             self.running.write_empty_entry();
         }
     }

@@ -142,8 +142,8 @@ impl DataDir {
     /// The error with which a server exits after [`check`](DataDir::check) has found `problem`.
     ///
     /// An automatic restart (exit code 1) is right when the real volume has just arrived. If the
-    /// data has vanished instead, a restart could bootstrap an empty cluster and serve it to
-    /// clients, so the error is [`Unfit`] and the operator decides.
+    /// data has vanished instead, a restart would make that copy stale by recovering from the
+    /// leader, so the error is [`Unfit`] and the operator decides.
     pub(super) fn exit_error(&self, problem: &str, had_data: bool) -> anyhow::Error {
         let path = self.path.display();
         let finding = format!("the data directory {path} changed while the server ran: {problem}");

@@ -38,6 +38,17 @@ impl Epoch {
         Epoch { dir, ..Epoch::default() }
     }
 
+    /// The entry that records the origin of a cluster which `init` has begun. The mark is in the
+    /// number, because servers of all releases keep that and pass it on.
+    pub(super) fn of_initial_state(digest: u64) -> Epoch {
+        Epoch { dir: digest, number: 1, random: 0 }
+    }
+
+    /// Whether this entry was made by [`of_initial_state`](Epoch::of_initial_state).
+    pub(super) fn is_of_initial_state(&self) -> bool {
+        *self == Epoch::of_initial_state(self.dir)
+    }
+
     /// Whether both are the same epoch. `number` is not compared, because
     /// [`continuing_from`](Epoch::continuing_from) may have raised it in one of the two copies.
     fn is_same_as(&self, other: &Epoch) -> bool {

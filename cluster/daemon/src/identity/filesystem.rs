@@ -8,7 +8,7 @@
 //!   log-0000000000000001, …     Raft's log
 //!   snapshot-0000000000000002   the state that replaces the earlier part of the log
 //!   lock                        keeps a second server out
-//!   restoring                   exists until the command `restore` has finished
+//!   restoring                   exists until the command `init` or `restore` has finished
 //! ```
 
 use std::fs::{Metadata, Permissions};
@@ -24,7 +24,7 @@ use super::Unfit;
 /// The file that records to which server and cluster the directory belongs.
 pub(super) const IDENTITY_FILE: &str = "identity.json";
 
-/// A marker file that exists while `restore` is filling the data directory.
+/// A marker file that exists while `init` or `restore` is filling the data directory.
 pub(super) const RESTORING: &str = "restoring";
 
 /// The log's lock. It stays when the server exits.
@@ -83,7 +83,7 @@ pub(super) fn has_log(dir: &Path) -> bool {
 }
 
 /// Refuses an empty directory that lies directly above or below a server's data, because `--data`
-/// is then probably wrong. If all servers made that mistake, they would bootstrap an empty cluster.
+/// is then probably wrong.
 pub(super) fn check_location(dir: &Path) -> Result<(), Unfit> {
     if is_simulated(dir) {
         return Ok(());
@@ -110,11 +110,11 @@ fn find_adjacent_data(dir: &Path) -> Option<PathBuf> {
     children.chain(parent).find(|other| other.join(IDENTITY_FILE).exists())
 }
 
-/// Refuses a directory in which `restore` was interrupted, because it has only part of the backup.
+/// Refuses a directory in which `init` or `restore` was interrupted, as its data is incomplete.
 pub(super) fn check_restored(dir: &Path) -> Result<(), Unfit> {
     if has_file(dir, RESTORING) {
         let dir = dir.display();
-        Err(Unfit(format!("{dir}: the command `restore` was interrupted: repeat it")))
+        Err(Unfit(format!("{dir}: the command `init` or `restore` was interrupted: repeat it")))
     } else {
         Ok(())
     }

@@ -26,7 +26,6 @@ use super::rules::{self, Caller, Handshake, Objection, Ruling, Situation};
 use super::stored::{Founders, Stored};
 use super::{CONTACT_WINDOW, EPOCH_INTERVAL, Identity, SavedFile};
 use crate::advice::Advice;
-use crate::config::Founding;
 
 /// How long the handshake of a refused server is remembered. A running server keeps sending new
 /// ones.
@@ -42,6 +41,8 @@ pub(super) struct HandshakeState {
     pub(super) admitted: BTreeMap<u32, Handshake>,
     /// Whether a server with data has called since the start. Unlike `pending`, this never expires.
     has_seen_data: bool,
+    /// Whether a cluster that may have executed requests has called or answered since the start.
+    pub(super) knows_used_cluster: bool,
     /// The founders with which this server proposes to bootstrap. Empty if it makes no offer.
     offer: Founders,
     /// The time by which every running server will have called this one ([`CONTACT_WINDOW`]).
@@ -58,15 +59,16 @@ pub(super) struct HandshakeState {
 }
 
 impl HandshakeState {
-    /// The state of a server that has just started, and gives the others `contact_window` to call.
-    pub(super) fn new(contact_window: Duration) -> HandshakeState {
+    /// The state of a server that has just started.
+    pub(super) fn new() -> HandshakeState {
         HandshakeState {
             pending: BTreeMap::new(),
             arrived_at: BTreeMap::new(),
             admitted: BTreeMap::new(),
             has_seen_data: false,
+            knows_used_cluster: false,
             offer: Founders::new(),
-            waits_until: labrt::now() + contact_window,
+            waits_until: labrt::now() + CONTACT_WINDOW,
             raft_runs: false,
             must_start_over: false,
             quiet_until: labrt::now(),
@@ -99,6 +101,7 @@ impl HandshakeState {
             self.waits_until = now + CONTACT_WINDOW;
         }
         self.has_seen_data |= sees_data;
+        self.knows_used_cluster |= self.pending.values().any(Handshake::is_from_used_cluster);
     }
 
     /// Remembers that the caller was admitted, or that this server must exit. The handshake of a
@@ -139,6 +142,11 @@ impl Identity {
     /// What a new server is waiting for, with advice. `None` once it belongs to a cluster.
     pub(crate) fn waits_for(&self) -> Option<Objection> {
         self.decide_and_save(None).err()
+    }
+
+    /// Records that a cluster with data has answered, so that this server bootstraps no second one.
+    pub(crate) fn note_used_cluster(&self) {
+        self.handshakes.lock().knows_used_cluster = true;
     }
 
     /// Parses a peer's handshake, and decides whether to admit that peer.
@@ -223,15 +231,13 @@ impl Identity {
         disk: DiskSummary,
         now: Instant,
     ) -> Situation<'a> {
-        // An empty server that knows of a cluster with data must not bootstrap a second one.
-        let must_join = state.has_seen_data && !disk.has_data;
         Situation {
             stored,
             disk,
-            founding: if must_join { Founding::Never } else { self.founding },
+            offer: &state.offer,
             pending: &state.pending,
             has_waited: now >= state.waits_until,
-            is_created_here: self.is_created_here,
+            knows_used_cluster: state.knows_used_cluster,
             raft_runs: state.raft_runs,
             can_start_over: self.can_start_over.load(Ordering::Relaxed),
         }
@@ -244,11 +250,6 @@ impl Identity {
             Objection::new(format!("{problem:#}"), Advice::MakeRoom(vec![stored.id]))
         })?;
         file.content.clone_from(stored);
-
-        // A fresh founder cannot have forgotten a vote, so Raft may skip its recovery.
-        if self.is_created_here && stored.is_among(&stored.founders) {
-            let _ = self.persister.declare_new(); // a disk with data needs no declaration
-        }
         Ok(())
     }
 }
@@ -258,8 +259,7 @@ impl Introduction for Identity {
     fn facts(&self, _peer: u32, refusal: Option<&str>) -> Vec<u8> {
         let stored = self.stored.lock();
         let disk = DiskSummary::of(&self.persister);
-        let mut handshake =
-            Handshake::new(&stored, disk, self.founding, &self.handshakes.lock().offer);
+        let mut handshake = Handshake::new(&stored, disk, &self.handshakes.lock().offer);
         handshake.address.clone_from(&self.address);
         handshake.refusal = refusal.map(str::to_owned);
         handshake.process = Some(self.process_id());
@@ -288,11 +288,5 @@ impl Introduction for Identity {
     /// Whether a refused handshake is worth repeating now. Asking resets the flag.
     fn has_news(&self) -> bool {
         self.unannounced.admission_change.swap(false, Ordering::AcqRel)
-    }
-
-    /// A peer has sent no handshake, as only servers of the first release do.
-    fn is_missing(&self) {
-        self.stored.lock().note_first_release();
-        self.save();
     }
 }

@@ -174,8 +174,8 @@ pub fn addresses(dir: &Path) -> anyhow::Result<Option<BTreeMap<u32, String>>> {
 pub(crate) enum DirectoryState {
     /// The directory has no data, and no cluster.
     Empty,
-    /// The directory was restored with these members, which have not bootstrapped yet.
-    Restored(Vec<u32>),
+    /// `init` or `restore` has filled the directory for these members, which have not bootstrapped.
+    Filled(Vec<u32>),
     /// The directory belongs to a cluster.
     InCluster {
         /// `None` if an earlier release has written the directory.
@@ -193,7 +193,7 @@ pub(crate) fn directory_state(dir: &Path) -> anyhow::Result<DirectoryState> {
         None if is_empty(dir) => DirectoryState::Empty,
         None => DirectoryState::InCluster { cluster_id: None, members: None, index: 0 },
         Some(stored) if stored.is_new && stored.origin().is_none() => DirectoryState::Empty,
-        Some(stored) if stored.is_new => DirectoryState::Restored(stored.members),
+        Some(stored) if stored.is_new => DirectoryState::Filled(stored.members),
         Some(stored) => DirectoryState::InCluster {
             cluster_id: stored.cluster_id(),
             index: stored.roster.map_or(0, |roster| roster.index),

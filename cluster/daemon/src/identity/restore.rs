@@ -3,14 +3,7 @@
 //! A restore fills an empty directory from a backup, and leaves it without a cluster. It records a
 //! digest of the backup, the *origin*, and only directories with the same origin then bootstrap a
 //! cluster together. A marker file keeps servers from starting until the directory is complete.
-//!
-//! There are three entry points, which all end in [`initialize`]:
-//!
-//! | function | the new cluster begins with | the origin is a digest of |
-//! |---|---|---|
-//! | [`restore`] | the backup as it is | the backup |
-//! | [`restore_with`] | a state that the service computes from the backup | that state |
-//! | [`restore_changed`] | such a state, whose bytes may differ between servers | the backup |
+//! The command `init` fills a directory in the same way.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -19,6 +12,7 @@ use std::path::Path;
 use anyhow::{Context as _, anyhow, ensure};
 use labrt::{Persister, Write};
 use raft::consensus::Member;
+use raft::offline;
 
 use super::directory::DataDir;
 use super::disk::DiskSummary;
@@ -27,10 +21,13 @@ use super::filesystem::{
     has_file, is_data,
 };
 use super::roster::Roster;
-use super::stored::Stored;
-use super::{check_end, has_data, is_empty};
+use super::stored::{Origin, Stored};
+use super::{Unfit, check_end, has_data, is_empty};
 use crate::config::Config;
 use crate::membership::peer::{Peer, Role};
+
+/// Turns a copy of a disk, in memory, into the snapshot with which a new cluster begins.
+type Replay<'a> = Box<dyn FnOnce(Persister) -> anyhow::Result<Vec<u8>> + 'a>;
 
 /// The content of a backup.
 pub enum Backup<'a> {
@@ -38,6 +35,12 @@ pub enum Backup<'a> {
     Folder(&'a Path),
     /// A snapshot of the service.
     State(Vec<u8>),
+    /// A copy of a data directory, from which the service computes the same bytes on all servers.
+    /// Its origin is a digest of those bytes, so it matches an equal [`State`](Backup::State).
+    Replayed(&'a Path, Replay<'a>),
+    /// Like [`Replayed`](Backup::Replayed), for a state whose bytes may differ from run to run, as
+    /// those of a `HashMap` do. Its origin is a digest of the copy.
+    Changed(&'a Path, Replay<'a>),
 }
 
 /// Fills the empty data directory in `config` from a backup. The server then belongs to a new
@@ -46,79 +49,76 @@ pub enum Backup<'a> {
 /// # Errors
 /// If the directory has data, or if the backup cannot be read or lacks data.
 pub fn restore(config: &Config, backup: Backup<'_>) -> anyhow::Result<()> {
-    match backup {
+    let (content, roster) = match backup {
         Backup::Folder(from) => {
             let (disk, roster) = read_backup(from)?;
-            initialize(config, Content::Disk(disk), roster)
+            (Content::Disk(disk), roster)
         }
-        Backup::State(state) => initialize(config, Content::State(state), None),
-    }
-}
+        Backup::State(state) => (Content::of_backup(state), None),
+        Backup::Replayed(from, replay) => {
+            let LoadedBackup { disk, roster, .. } = load_backup(from)?;
+            (Content::of_backup(replay(disk)?), roster)
+        }
+        Backup::Changed(from, replay) => {
+            let LoadedBackup { disk, roster, digest } = load_backup(from)?;
+            // Invert the digest, so that it differs from that of a build which restores the same
+            // backup without changing the state.
+            (Content::State(replay(disk)?, Origin::Backup(!digest)), roster)
+        }
+    };
 
-/// [`restore`] from a data directory, for a service that changes its state at a restore. `convert`
-/// gets a copy of the disk in memory, and returns the snapshot with which the new cluster begins.
-/// It must return the same bytes on all servers.
-///
-/// # Errors
-/// Those of [`restore`] and of `convert`.
-pub fn restore_with(
-    config: &Config,
-    from: &Path,
-    convert: impl FnOnce(Persister) -> anyhow::Result<Vec<u8>>,
-) -> anyhow::Result<()> {
-    let (disk, roster) = read_backup(from)?;
-    let in_memory = Persister::new();
-    copy_disk(&disk, &in_memory)?;
-    drop(disk);
-    initialize(config, Content::State(convert(in_memory)?), roster)
-}
-
-/// [`restore_with`] for a state whose bytes may differ from run to run, as those of a `HashMap` do.
-/// The servers then recognise each other by the backup, not by the result.
-pub(crate) fn restore_changed(
-    config: &Config,
-    from: &Path,
-    convert: impl FnOnce(Persister) -> anyhow::Result<Vec<u8>>,
-) -> anyhow::Result<()> {
-    let (disk, roster) = read_backup(from)?;
-    let in_memory = Persister::new();
-    // Invert the digest, so that it differs from that of a build which restores the same backup
-    // without changing the state.
-    let origin = !copy_disk(&disk, &in_memory)?;
-    drop(disk);
-    initialize(config, Content::Changed { state: convert(in_memory)?, origin }, roster)
+    let dir = data_dir(config)?;
+    ensure!(
+        is_vacant(dir)?,
+        "{} has data: stop all servers, and move the data directory aside on each of them",
+        dir.display()
+    );
+    fill(config, content, roster)
 }
 
 /// What a new cluster begins with.
-enum Content {
+pub(super) enum Content {
     /// The log and the snapshot of a server of the old cluster.
     Disk(Persister),
-    /// A snapshot of the service.
-    State(Vec<u8>),
-    /// A snapshot, and the digest that identifies it.
-    Changed { state: Vec<u8>, origin: u64 },
+    /// A snapshot of the service, and what identifies it.
+    State(Vec<u8>, Origin),
 }
 
 impl Content {
-    /// Writes this to an empty disk. Returns the digest that identifies it.
-    fn write_to(self, disk: &Persister) -> anyhow::Result<u64> {
+    /// A snapshot from a backup, which its own bytes identify.
+    fn of_backup(state: Vec<u8>) -> Content {
+        let origin = Origin::Backup(digest(&state));
+        Content::State(state, origin)
+    }
+
+    /// Writes this to an empty disk. Returns what identifies it.
+    fn write_to(self, disk: &Persister) -> anyhow::Result<Origin> {
         match self {
             Content::Disk(from) => {
-                let origin = copy_disk(&from, disk)?;
-                raft::offline::begin_group(disk)?;
-                Ok(origin)
+                let digest = copy_disk(&from, disk)?;
+                offline::begin_group(disk)?;
+                Ok(Origin::Backup(digest))
             }
-            Content::State(state) => {
-                let origin = digest(&state);
-                raft::offline::begin_group_with(disk, state)?;
-                Ok(origin)
-            }
-            Content::Changed { state, origin } => {
-                raft::offline::begin_group_with(disk, state)?;
+            Content::State(state, origin) => {
+                offline::begin_group_with(disk, state)?;
                 Ok(origin)
             }
         }
     }
+}
+
+/// A copy of a data directory in memory.
+struct LoadedBackup {
+    disk: Persister,
+    roster: Option<Roster>,
+    digest: u64,
+}
+
+fn load_backup(from: &Path) -> anyhow::Result<LoadedBackup> {
+    let (original, roster) = read_backup(from)?;
+    let disk = Persister::new();
+    let digest = copy_disk(&original, &disk)?;
+    Ok(LoadedBackup { disk, roster, digest })
 }
 
 /// Reads a copy of a data directory, and checks that it is complete. Returns its disk, and its
@@ -162,22 +162,48 @@ fn copy_disk(from: &Persister, to: &Persister) -> anyhow::Result<u64> {
     Ok(origin)
 }
 
-/// Writes the log and `identity.json` of a restored server. `roster` has the members of the old
-/// cluster, if they ever changed.
-fn initialize(config: &Config, content: Content, roster: Option<Roster>) -> anyhow::Result<()> {
-    let dir =
-        config.data.as_deref().context("--data is required: the data directory of this server")?;
-    ensure!(
-        is_empty(dir) || has_file(dir, RESTORING),
-        "{} has data: stop all servers, and move the data directory aside on each of them",
-        dir.display()
-    );
+pub(super) fn data_dir(config: &Config) -> anyhow::Result<&Path> {
+    config.data.as_deref().context("--data is required: the data directory of this server")
+}
 
+/// Whether a directory may be filled: it is empty, an earlier attempt was interrupted, or a server
+/// has only waited in it for a cluster.
+///
+/// # Errors
+/// If that server is still running, or if the directory cannot be read.
+pub fn is_vacant(dir: &Path) -> anyhow::Result<bool> {
+    if is_empty(dir) || has_file(dir, RESTORING) {
+        return Ok(true);
+    }
+    let has_no_cluster =
+        |stored: Stored| stored.is_new && stored.origin().is_none() && stored.roster.is_none();
+    if !Stored::read(dir)?.is_none_or(has_no_cluster) {
+        return Ok(false);
+    }
+
+    match wal::read(dir) {
+        Ok(disk) => Ok(DiskSummary::of(&disk).is_blank),
+        Err(wal::OpenError::Locked { .. }) => Err(anyhow!(Unfit(format!(
+            "a server is running in {}: stop it, repeat this command, and start it again",
+            dir.display()
+        )))),
+        Err(error) => Err(error).with_context(|| dir.display().to_string()),
+    }
+}
+
+/// Writes the log and `identity.json` into a directory that [`is_vacant`]. `roster` has the members
+/// of the old cluster, if they ever changed.
+pub(super) fn fill(
+    config: &Config,
+    content: Content,
+    roster: Option<Roster>,
+) -> anyhow::Result<()> {
+    let dir = data_dir(config)?;
     create_for_owner_of_parent(dir)?;
     let directory = DataDir::create(dir)?;
     let _lock = create_and_lock_marker(&directory)?;
 
-    // An interrupted earlier attempt may have left files behind.
+    // An interrupted attempt, or a server that has waited here, may have left files behind.
     remove_partial_data(&directory)?;
     let disk = directory.open_log(wal::Options::default())?;
     if let Err(error) = write_data(config, &directory, disk, content, roster) {
@@ -191,7 +217,7 @@ fn initialize(config: &Config, content: Content, roster: Option<Roster>) -> anyh
 }
 
 /// Marks the directory as incomplete. The marker is on the disk before any data is, and keeps a
-/// second `restore` out until the returned guard is dropped.
+/// second command out until the returned guard is dropped.
 fn create_and_lock_marker(directory: &DataDir) -> anyhow::Result<impl Sized> {
     let DataDir { path, files, .. } = directory;
     let marker = path.join(RESTORING);
@@ -202,7 +228,9 @@ fn create_and_lock_marker(directory: &DataDir) -> anyhow::Result<impl Sized> {
     }
 
     let guard = files.lock(RESTORING).map_err(|error| match error.kind() {
-        ErrorKind::WouldBlock => anyhow!("{}: another `restore` is running", path.display()),
+        ErrorKind::WouldBlock => {
+            anyhow!("{}: another `init` or `restore` is running", path.display())
+        }
         _ => anyhow!(error).context(cannot("lock", &marker)),
     })?;
     files.sync().with_context(|| cannot("sync", path))?;
@@ -214,7 +242,7 @@ fn remove_marker(directory: &DataDir) -> anyhow::Result<()> {
     let DataDir { path, files, .. } = directory;
     files.remove(RESTORING).with_context(|| cannot("remove", &path.join(RESTORING)))?;
     files.sync().with_context(|| cannot("sync", path))?;
-    files.check_path().with_context(|| cannot("restore into", path))
+    files.check_path().with_context(|| cannot("fill", path))
 }
 
 /// Removes the files of an unfinished restore. Its marker stays, so that no server mistakes the
@@ -229,7 +257,7 @@ fn remove_partial_data(directory: &DataDir) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Fills a directory that [`initialize`] has locked and emptied. `disk` is its open log.
+/// Fills a directory that [`fill`] has locked and emptied. `disk` is its open log.
 fn write_data(
     config: &Config,
     directory: &DataDir,
@@ -250,10 +278,12 @@ fn write_data(
         // Replacing the members needs the log's records, which are read when it is opened.
         drop(disk);
         disk = directory.open_log(wal::Options::default())?;
-        raft::offline::replace_members(&disk, &members).with_context(writing)?;
+        offline::replace_members(&disk, &members).with_context(writing)?;
 
         // Servers that were restored with different members must not form one cluster.
-        origin ^= digest(&Member::encode(&members));
+        if let Origin::Backup(backup) = &mut origin {
+            *backup ^= digest(&Member::encode(&members));
+        }
     }
 
     let new = Stored::new(&config.name, config.id, config.members.keys(), Some(origin));

@@ -1,20 +1,22 @@
 //! Decides whether a server may take part, and whom it admits, in one pure function: [`decide`].
 //!
 //! Two servers exchange a [`Handshake`] on every new connection. It contains the sender's
-//! `identity.json` ([`Stored`]), which says to which cluster its data directory belongs. An empty
-//! or freshly restored directory belongs to none yet, and is called *new*:
+//! `identity.json` ([`Stored`]), which says to which cluster its data directory belongs. One that
+//! is empty, or that `init` or `restore` has just filled, belongs to none yet, and is called *new*:
 //!
 //! ```text
-//!   new ─┬─ the listed servers are new too: they bootstrap ────────┬─▶ belongs to one cluster,
-//!        └─ a majority of a cluster's voters has data and answers ─┘   permanently
+//!   filled ─┬─ most listed servers have the same data: they bootstrap ─┬─▶ belongs to one
+//!           └─ others have already bootstrapped with that data ────────┤   cluster, permanently
+//!   empty ──── a majority of a cluster's voters has data and answers ──┘
 //! ```
 //!
 //! The rules maintain five invariants:
 //!
 //! 1. **A directory holds the data of only one cluster.** Until it is assigned to one, its server
-//!    admits nobody, so its Raft receives no messages. An empty server that hears from a server
-//!    with data never bootstraps. Only a directory that Raft has not used yet can become new again,
-//!    if the servers with which it was to bootstrap have chosen another cluster.
+//!    admits nobody, so its Raft receives no messages. An empty server never bootstraps, and
+//!    neither does one from `init` that has heard from a cluster in use. Only a directory that Raft
+//!    has not used yet can become new again, if the servers with which it was to bootstrap have
+//!    chosen another cluster.
 //! 2. **A server of a foreign cluster can make this server wait, but can never make it save
 //!    anything.** So the clusters are compared first, and the rest of a foreign handshake is used
 //!    only in messages. A server exits only if most of its voters belong to a foreign cluster.
@@ -50,7 +52,6 @@ use serde::{Deserialize, Serialize};
 use super::disk::DiskSummary;
 use super::stored::{Founders, Stored};
 use crate::advice::{Advice, History, format_ids};
-use crate::config::Founding;
 use foreign::refuse_foreign_cluster;
 
 /// Decides what a server saves, whether it admits the caller, and whether it must exit. Without a
@@ -121,12 +122,7 @@ pub(super) struct Handshake {
 
 impl Handshake {
     /// The handshake that a server sends. The caller adds the fields that describe its process.
-    pub(super) fn new(
-        stored: &Stored,
-        disk: DiskSummary,
-        founding: Founding,
-        offer: &Founders,
-    ) -> Handshake {
+    pub(super) fn new(stored: &Stored, disk: DiskSummary, offer: &Founders) -> Handshake {
         let mut sent = stored.clone();
         // A new directory sends no roster, because earlier releases exit if any roster says that
         // they were removed, even one from another cluster.
@@ -140,7 +136,7 @@ impl Handshake {
             address: None,
             refusal: None,
             last: Some(disk.last),
-            offer: bootstrap::may_bootstrap(stored, disk, founding).then(|| offer.clone()),
+            offer: (stored.is_new && disk.has_data).then(|| offer.clone()),
             process: None,
             is_duplicate: false,
             is_rival: false,
@@ -161,6 +157,11 @@ impl Handshake {
         stored.shares_a_directory_with(theirs) || directory_may_join || sender_may_join
     }
 
+    /// Whether the sender belongs to a cluster that may have executed requests.
+    pub(super) fn is_from_used_cluster(&self) -> bool {
+        !self.stored.is_new && !self.last.is_some_and(|last| self.stored.is_first_index(last))
+    }
+
     /// The sender's log, as advice describes it.
     fn history(&self) -> History {
         History { server: self.stored.id, last: self.last }
@@ -173,14 +174,14 @@ pub(super) struct Situation<'a> {
     /// This server's `identity.json` before the decision.
     pub(super) stored: &'a Stored,
     pub(super) disk: DiskSummary,
-    pub(super) founding: Founding,
+    /// The founders that this server has offered so far. Empty if it has made no offer.
+    pub(super) offer: &'a Founders,
     /// The latest handshake of each server that has recently called but was not admitted, by id.
     pub(super) pending: &'a BTreeMap<u32, Handshake>,
-    /// Whether every running server has had time to call this one.
+    /// Whether every running server has had time to call this one. Only advice depends on this.
     pub(super) has_waited: bool,
-    /// Whether this process has created the directory's identity. Otherwise, a directory without
-    /// data may be a stale copy of one that has voted.
-    pub(super) is_created_here: bool,
+    /// Whether this process has ever heard from a cluster that may have executed requests.
+    pub(super) knows_used_cluster: bool,
     /// Whether this server's Raft has already started, using the members in `stored`.
     pub(super) raft_runs: bool,
     /// Whether the program would act on [`Decision::starts_over`]. Otherwise it must exit instead.

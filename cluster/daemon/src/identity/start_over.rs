@@ -30,13 +30,6 @@ impl Identity {
 
         // Nobody is admitted any more, so Raft hears from no other server after this.
         endpoint.disconnect_servers();
-        if self.persister.is_declared_new() {
-            return; // Raft has yet to save the declaration, so it cannot be withdrawn yet
-        }
-
-        // The bootstrap has declared this server new, so that it could vote without recovering from
-        // a leader first. That is unsafe in another cluster, where it may replace a lost disk.
-        raft.withdraw_declaration();
         self.leave_cluster(raft);
     }
 

@@ -18,23 +18,16 @@ use super::{Removed, Unfit};
 use crate::advice::{Advice, History, format_ids};
 use crate::config::Config;
 
-/// The file with which a server starts.
-pub(super) struct Prepared {
-    pub(super) stored: Stored,
-    /// Whether the directory had no such file before.
-    pub(super) is_created_here: bool,
-}
-
-/// Checks the data directory against the options, and saves a new epoch.
+/// Checks the data directory against the options, and saves a new epoch. Returns the file with
+/// which the server starts.
 pub(super) fn prepare(
     config: &Config,
     directory: &DataDir,
     persister: &Persister,
-) -> anyhow::Result<Prepared> {
+) -> anyhow::Result<Stored> {
     let disk = DiskSummary::of(persister);
     let dir = &directory.path;
     let saved = Stored::read_in(directory)?;
-    let is_created_here = saved.is_none();
 
     let mut stored = match saved.clone() {
         Some(stored) => {
@@ -54,8 +47,7 @@ pub(super) fn prepare(
     stored.prepare_start(disk);
     adjust_raft_state(&mut stored, disk, persister)?;
 
-    let stored = save_new_epoch(stored, saved, directory)?;
-    Ok(Prepared { stored, is_created_here })
+    save_new_epoch(stored, saved, directory)
 }
 
 /// Updates Raft's saved state after an unfinished bootstrap, or after the command `members`.
@@ -64,8 +56,8 @@ fn adjust_raft_state(
     disk: DiskSummary,
     persister: &Persister,
 ) -> anyhow::Result<()> {
-    // A bootstrap declares its servers new, so that they vote without recovering from a leader.
-    // Erase that, because the next attempt may end in a cluster to which this server is not new.
+    // Up to 0.1.17, a bootstrap declared its empty disks new, so that they voted without recovering
+    // from a leader. Erase that, because this server may now join a cluster to which it is not new.
     let has_only_declaration = disk.is_blank && disk.term == 0 && persister.raft_state_size() > 0;
     if has_only_declaration {
         persister.write(Write { header: Some(Vec::new()), ..Write::default() })?;

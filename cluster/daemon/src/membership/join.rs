@@ -17,53 +17,37 @@ use log::{info, warn};
 use wire::tls::server_name;
 
 use crate::certs;
-use crate::config::{Members, Settings, for_servers};
+use crate::config::{Config, Members, Settings, addresses_for_servers, for_servers};
 use crate::identity;
+use crate::membership::report::{self, Report};
 use search::Search;
 
 /// The addresses of servers, by id.
 type Addresses = BTreeMap<u32, String>;
 
 /// Returns the servers at `--join`, by id. It is called again after an error.
-pub type Join<'a> = &'a dyn Fn() -> anyhow::Result<BTreeMap<u32, String>>;
+pub(crate) type Join<'a> = &'a dyn Fn() -> anyhow::Result<BTreeMap<u32, String>>;
 
 /// Replaces the members in a server's options with the current ones. A joining server waits here
 /// until it is a member. `service` is the default name of the cluster.
 ///
 /// # Errors
 /// [`identity::Removed`], or a message that names the invalid option or file.
-pub fn find_members(
+pub(crate) fn find_members(
     settings: &mut Settings,
     service: &str,
     join: Option<Join<'_>>,
 ) -> anyhow::Result<()> {
-    *settings = settings.clone().with_home_expanded()?;
-    find_cluster(settings, service, join).map(drop)
-}
-
-/// What the search has revealed, apart from the members.
-#[derive(Default)]
-pub(crate) struct Discovery {
-    /// The data directory is empty, and a server that belongs to a cluster has answered.
-    pub(crate) is_running: bool,
-}
-
-/// Like [`find_members`], and also tells whether the cluster exists already.
-pub(crate) fn find_cluster(
-    settings: &mut Settings,
-    service: &str,
-    join: Option<Join<'_>>,
-) -> anyhow::Result<Discovery> {
     let (Some(id), Some(dir)) = (settings.id, settings.data.clone()) else {
-        return Ok(Discovery::default());
+        return Ok(());
     };
     let options = client_options(settings, service, id)?;
-    let mut search = Search { id, dir: &dir, options, join, has_found_cluster: false };
+    let search = Search { id, dir: &dir, options, join };
 
     let configured = settings.cluster.clone().map(|Members(members)| members);
     let mut members = search.wait_for_members(configured.as_ref())?;
     if let Some(configured) = &configured {
-        warn_about_outdated_options(id, join.is_some(), configured, &members);
+        warn_about_outdated_options(configured, &members);
     }
 
     // An address that the operator has given in the options is never second-guessed.
@@ -76,7 +60,23 @@ pub(crate) fn find_cluster(
     }
 
     settings.cluster = Some(Members(members));
-    Ok(Discovery { is_running: search.has_found_cluster })
+    Ok(())
+}
+
+/// Asks the other servers in `config` whether they belong to a cluster that may have executed
+/// requests. Returns the report of one that does.
+pub(crate) fn find_used_cluster(config: &Config) -> anyhow::Result<Option<Report>> {
+    let mut others = addresses_for_servers(&config.members);
+    others.remove(&config.id);
+    let options = wire::Options::new(config.name.clone(), wire::CLIENT, others);
+    let options = wire::Options { tls: config.tls.clone(), ..options };
+
+    // One slow answer can be the only one that matters, so wait for each.
+    let endpoint = wire::Endpoint::for_operator(options)?;
+    let ask = |end| labrt::spawn_named("report", move || report::connect_and_ask(&end));
+    let questions: Vec<_> = endpoint.ends().into_iter().map(ask).collect();
+    let mut reports = questions.into_iter().filter_map(|question| question.join().ok().flatten());
+    Ok(reports.find(|report| !report.is_new && !report.is_unused))
 }
 
 /// The options with which server `id` calls others as a client, since it may not be a member yet.
@@ -88,12 +88,7 @@ fn client_options(settings: &Settings, service: &str, id: u32) -> anyhow::Result
 }
 
 /// Tells the operator if the actual `members` differ from those in `--cluster`.
-fn warn_about_outdated_options(
-    id: u32,
-    uses_join: bool,
-    configured: &Addresses,
-    members: &Addresses,
-) {
+fn warn_about_outdated_options(configured: &Addresses, members: &Addresses) {
     let has_common_address = configured
         .values()
         .any(|address| members.values().any(|member| for_servers(member) == for_servers(address)));
@@ -106,10 +101,6 @@ fn warn_about_outdated_options(
         );
     } else if configured != members {
         info!(target: "server", "the members have changed since --cluster was written");
-    }
-
-    if !uses_join && members.len() > 1 && configured.len() == 1 {
-        warn!(target: "server", "{}", use_join_message(id));
     }
 }
 
@@ -138,12 +129,4 @@ fn fall_back_to_earlier_address(
 
 fn can_listen_at(address: &str) -> bool {
     resolve(for_servers(address)).and_then(|found| Listener::bind(&found)).is_ok()
-}
-
-/// The advice for the first server of a cluster that has grown.
-pub(crate) fn use_join_message(id: u32) -> String {
-    format!(
-        "if --cluster of server {id} lists only itself, replace it by --join. With an empty data \
-         directory, it would bootstrap a second cluster unless another server reaches it within 3 s"
-    )
 }

@@ -10,7 +10,6 @@ use clap::Subcommand;
 
 use crate::config::{Members, for_clients, for_servers};
 use crate::membership::changes::{Cluster, Problem, RETRY_INTERVAL, Wish};
-use crate::membership::join::use_join_message;
 use crate::membership::peer::{Peer, Role, present};
 use crate::membership::report::ANSWER_TIMEOUT;
 
@@ -86,21 +85,7 @@ pub fn run(command: &Command, options: wire::Options, tell: Tell<'_>) -> anyhow:
             replace(&cluster, options, *old, new_id, address, tell)?
         }
     };
-
-    // If a single server has just gained other voters, its options are no longer safe.
-    if let Some(first) = sole_original_voter(&before)
-        && peers.iter().filter(|peer| peer.role == Role::Voter).count() > 1
-    {
-        tell(&use_join_message(first));
-    }
     Ok(peers.iter().filter(|peer| peer.is_member()).map(format_member).collect())
-}
-
-/// The cluster's first server, if it is the only voter. Its options probably list only itself.
-fn sole_original_voter(peers: &[Peer]) -> Option<u32> {
-    let (first, later) = peers.split_first()?;
-    let is_sole = first.role == Role::Voter && later.iter().all(|peer| peer.role != Role::Voter);
-    is_sole.then_some(first.id)
 }
 
 /// One line of the command's output.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpListener;
-use std::time::Duration;
 
 use labrt::net::Listener;
 use rsm::{Rsm, StateMachine};
@@ -16,10 +15,6 @@ use crate::monitoring::health::Readiness;
 pub trait Running: Send + Sync + 'static {
     /// The state that the servers replicate.
     type Machine: StateMachine;
-
-    /// How long a new cluster keeps its log empty unless a client writes. A server that starts
-    /// while the log is still empty votes immediately, without recovering from the leader first.
-    const LATE_STARTS: Duration = Duration::ZERO;
 
     /// This server's replica, through which the framework also reaches Raft.
     fn rsm(&self) -> &Rsm<Self::Machine>;

@@ -15,21 +15,12 @@ use super::transfer::{Source, Waiter, for_each_part, log_line};
 use super::{RETRY_PAUSE, deadline};
 
 /// Fetches a backup from the leader and writes it to `path`, which must not exist. Only its owner
-/// can read the file. When this function returns, the file survives a power cut.
+/// can read the file. When this function returns, the file survives a power cut. If the backup has
+/// to wait, `tell` receives the reason.
 ///
 /// # Errors
 /// If no server leads, or if the file cannot be written.
-pub fn fetch(options: wire::Options, path: &Path) -> anyhow::Result<String> {
-    fetch_and_tell(options, path, &log_line)
-}
-
-/// [`fetch`] for a command. If the backup has to wait, it passes the reason to `tell`.
-#[doc(hidden)]
-pub fn fetch_and_tell(
-    options: wire::Options,
-    path: &Path,
-    tell: Tell<'_>,
-) -> anyhow::Result<String> {
+pub fn fetch(options: wire::Options, path: &Path, tell: Tell<'_>) -> anyhow::Result<String> {
     ensure!(!path.exists(), "{} exists already", path.display());
     // The file is created first, so that a mistyped path does not cost anybody a turn.
     save(path, |file| {

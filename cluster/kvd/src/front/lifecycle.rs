@@ -43,16 +43,6 @@ impl Front {
         }
     }
 
-    /// Takes over the connections that have waited for the server to start.
-    pub(super) fn accept_early_clients(&mut self) {
-        let is_monitoring_only = false;
-        for stream in self.service.group.take_early_clients() {
-            if let Err(error) = self.register(TcpStream::from_std(stream), is_monitoring_only) {
-                warn_not_accepted(&error);
-            }
-        }
-    }
-
     /// Gives a new connection a slot, and subscribes to its socket's events.
     fn register(&mut self, mut stream: TcpStream, is_monitoring_only: bool) -> io::Result<()> {
         if self.connections.len() >= self.limits.connections + SPARE_CONNECTIONS {

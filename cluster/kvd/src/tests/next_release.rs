@@ -17,7 +17,7 @@ use rig::Servers;
 use serde_json::json;
 
 use crate::client::{Client, Error, base64, number};
-use crate::config::Settings;
+use crate::config::{BackupSettings, Settings};
 use crate::front::Limits;
 use crate::router::{Failure, Outcome, forward};
 use crate::server;
@@ -40,6 +40,12 @@ const STALL_TIME: Duration = Duration::from_millis(100);
 struct Options {
     #[command(flatten)]
     settings: Settings,
+}
+
+#[derive(Parser)]
+struct ClientOptions {
+    #[command(flatten)]
+    settings: BackupSettings,
 }
 
 /// Not a test, but the process of a server of the next release, which this file starts.
@@ -77,7 +83,7 @@ fn spawn_server(servers: &Servers, id: usize, build: Build) {
         Build::Current => {
             // `cargo test -p kvd` has built it, two directories above target/debug/deps/kvd-…
             let kvd = std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("kvd");
-            servers.spawn(id, Command::new(kvd).args(options.split(' ')));
+            servers.spawn_founder(id, Command::new(kvd).args(options.split(' ')));
         }
         Build::Next => {
             let mut next = rig::this_test("tests::next_release::server_process");
@@ -120,7 +126,8 @@ impl Cluster {
 
     /// Sends a transaction of the next release to one server after the other.
     fn call(&self, op: Op) -> Outcome {
-        let members = Options::parse_from(["kvd", "--cluster", &self.servers.members(SERVER_IDS)]);
+        let members =
+            ClientOptions::parse_from(["kvd", "--cluster", &self.servers.members(SERVER_IDS)]);
         let endpoint = wire::Endpoint::start(members.settings.client().unwrap()).unwrap();
         let began = labrt::now();
         for end in endpoint.ends().iter().cycle() {

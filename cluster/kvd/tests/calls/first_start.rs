@@ -1,43 +1,54 @@
-//! A new server that lists only itself first listens for servers with data. Clients that arrive
-//! meanwhile wait for it.
+//! The first start of a server that lists only itself, before and after `kvd init`.
 
 use std::process::Command;
 
-use daemon::certs;
-use kvd::client::{Client, Credentials, base64, number};
+use kvd::client::{Client, base64, number};
 use serde_json::json;
 
 use crate::servers::TIMEOUT;
 
-/// Starts a server, and returns as soon as it listens for others.
-fn spawn_alone(servers: &rig::Servers, options: &[&str]) {
+/// A command of kvd with the options of the only server.
+fn kvd(servers: &rig::Servers, subcommand: Option<&str>) -> Command {
     let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
-    kvd.current_dir(&*servers.folder).env_remove("RUST_LOG");
-    servers.spawn(1, kvd.args(servers.options(1, 1)).args(options));
-    servers.wait_until("the wait", || servers.log(1).contains("listening for servers with data"));
+    kvd.env_remove("RUST_LOG").args(subcommand).args(servers.options(1, 1));
+    kvd
 }
 
-/// Makes a single attempt to write a key, and reads it back.
-fn assert_first_put_succeeds(servers: &rig::Servers, credentials: Option<Credentials>) {
-    let address = servers.addresses[1].to_string();
-    let mut client = Client::new(vec![address], TIMEOUT).with_credentials(credentials);
+/// Runs a command that must exit with code 2, and checks that its message contains `reason`.
+#[track_caller]
+fn assert_refused(command: &mut Command, reason: &str) {
+    let output = command.output().unwrap();
+    let text = rig::text(&output);
+    assert!(output.status.code() == Some(2) && text.contains(reason), "{text}");
+}
+
+#[test]
+fn an_empty_server_names_init_and_serves_after_it() {
+    let servers = rig::Servers::new("kvd-first-start", TIMEOUT);
+    servers.spawn(1, &mut kvd(&servers, None));
+    servers.wait_until("the wait", || servers.log(1).contains("waits to join its cluster"));
+    assert!(servers.log(1).contains("run the command `init`"), "{}", servers.log(1));
+
+    // The server advises this only once it has opened its directory, and has waited in vain.
+    servers.wait_until("the advice", || servers.log(1).contains("Set --join of server 1"));
+    assert_refused(&mut kvd(&servers, Some("init")), "stop it, repeat this command");
+    servers.kill(1);
+
+    rig::succeeds(&mut kvd(&servers, Some("init")));
+    servers.spawn(1, &mut kvd(&servers, None));
+    let mut client = Client::new(vec![servers.listens_at(1).to_string()], TIMEOUT);
     let key = json!({ "key": base64("k") });
     client.call("/v3/kv/put", &key).unwrap();
     assert_eq!(number(&client.call("/v3/kv/range", &key).unwrap()["kvs"][0]["version"]), 1);
+
+    servers.kill(1);
+    assert_refused(&mut kvd(&servers, Some("init")), "has data");
 }
 
 #[test]
-fn a_client_waits_for_a_new_server() {
-    let servers = rig::Servers::new("kvd-first-start", TIMEOUT);
-    spawn_alone(&servers, &[]);
-    assert_first_put_succeeds(&servers, None);
-}
-
-#[test]
-fn a_client_with_tls_waits_for_a_new_server() {
-    let servers = rig::Servers::new("kvd-first-start-tls", TIMEOUT);
-    let folder = servers.folder.join("certs");
-    certs::create(&folder, &servers.members([1]).parse().unwrap(), 1).unwrap();
-    spawn_alone(&servers, &["--tls", "certs"]);
-    assert_first_put_succeeds(&servers, Some(Credentials::load(&folder, None).unwrap()));
+fn a_file_with_wait_for_all_is_refused() {
+    let servers = rig::Servers::new("kvd-wait-for-all", TIMEOUT);
+    let file = servers.folder.join("kvd.toml");
+    std::fs::write(&file, "wait-for-all = true\n").unwrap();
+    assert_refused(kvd(&servers, None).arg("--config").arg(file), "delete this line");
 }

@@ -184,8 +184,10 @@ fn an_expired_certificate_takes_only_its_server_out_of_service() {
 fn the_command_snapshot_leaves_a_snapshot_on_every_disk() {
     let servers = Servers::start(3);
     let has_snapshot = |id: usize| {
+        // The first snapshot is that of `init`.
+        let is_later = |name: &str| name.starts_with("snapshot-") && !name.ends_with("0001");
         let mut files = std::fs::read_dir(servers.rig.data(id)).unwrap();
-        files.any(|file| file.unwrap().file_name().to_string_lossy().starts_with("snapshot-"))
+        files.any(|file| is_later(&file.unwrap().file_name().to_string_lossy()))
     };
 
     assert!(!has_snapshot(servers.wait_for_leader() + 1));
@@ -232,6 +234,7 @@ fn process_1_obeys_sigterm_before_and_after_it_has_started() {
     let kvd = env!("CARGO_BIN_EXE_kvd");
 
     // Server 1 serves, whereas server 2 never finishes its start, because nobody adds it.
+    rig::init(Command::new(kvd).args(servers.options(1, 1)));
     servers.spawn(1, as_process_1(kvd).args(servers.options(1, 1)));
     let first = servers.listens_at(1).to_string();
     let join = ["--id", "2", "--join", &first, "--data"];

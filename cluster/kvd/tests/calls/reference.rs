@@ -154,16 +154,12 @@ fn the_page_of_options_is_as_recorded() {
 #[test]
 fn the_file_takes_every_option_in_the_form_that_the_page_shows() {
     let folder = rig::Folder::new("kvd-options");
-    let mut settings = Settings::default();
     let file = folder.join("kvd.toml");
-    settings.server.config = Some(file.clone());
 
     for line in help("kvd").arguments.iter().filter_map(|row| toml_line(&row.name)) {
         // Fill in the placeholders that the parser would not accept.
         let line = line.replace("= ID", "= 1").replace("BYTES", "1").replace("FORMAT", "json");
         fs::write(&file, line.replace("[cluster]", "[cluster]\n1 = \"a:1\"")).unwrap();
-        // This method parses the file without requiring the options to be complete.
-        let waits_for_all = false;
-        settings.founding(waits_for_all).unwrap_or_else(|problem| panic!("{problem:#}"));
+        daemon::config::read::<Settings>(&file).unwrap_or_else(|problem| panic!("{problem:#}"));
     }
 }

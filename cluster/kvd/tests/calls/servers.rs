@@ -35,7 +35,7 @@ impl Servers {
             for id in 1..=count {
                 let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
                 kvd.current_dir(&*rig.folder).args(rig.options(id, count)).args(&options);
-                rig.spawn(id, &mut kvd);
+                rig.spawn_founder(id, &mut kvd);
             }
         });
         Servers::of(rig, count)
@@ -53,7 +53,7 @@ impl Servers {
                 let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
                 kvd.args(["--id", &id.to_string(), "--cluster", &members]);
                 kvd.arg("--listen").arg(rig.addresses[id].to_string());
-                rig.spawn(id, kvd.arg("--data").arg(rig.data(id)));
+                rig.spawn_founder(id, kvd.arg("--data").arg(rig.data(id)));
             }
         });
         let servers = Servers::of(rig, proxies.len());

@@ -73,7 +73,7 @@ fn start_with_saved_write() -> Servers {
     servers
 }
 
-/// All servers start before their volumes are mounted, and bootstrap a second cluster.
+/// All servers start before their volumes are mounted.
 #[test]
 fn servers_exit_when_their_volumes_arrive_and_restart_on_them() {
     let servers = start_with_saved_write();
@@ -81,7 +81,9 @@ fn servers_exit_when_their_volumes_arrive_and_restart_on_them() {
     for id in 1..=3 {
         servers.run(id);
     }
-    servers.put(1, "second");
+    for id in 1..=3 {
+        servers.listens_at(id);
+    }
 
     // Each server exits when its volume arrives, without writing to it.
     for (id, volume) in (1..).zip(&volumes) {
@@ -96,10 +98,10 @@ fn servers_exit_when_their_volumes_arrive_and_restart_on_them() {
     for id in 1..=3 {
         servers.run(id);
     }
-    assert!(servers.has(1, "old") && !servers.has(1, "second"));
+    assert!(servers.has(1, "old"));
 }
 
-/// With exit code 1, systemd would restart them, and they would bootstrap an empty cluster.
+/// With exit code 1, systemd would restart them on empty directories.
 #[test]
 fn servers_whose_data_vanishes_exit_and_stay_down() {
     let servers = start_with_saved_write();
@@ -164,11 +166,11 @@ fn machines_that_have_joined_survive_a_power_cut() {
     assert!(servers.has(2, "old"));
 }
 
-/// Takes a backup with the options of server 1, and restarts all servers from it with `--join`.
+/// Takes a backup with the directory of server 1, and restarts all servers from it with `--join`.
 fn back_up_and_restore_joined_servers(servers: &Servers) {
     let file = servers.folder.join("backup");
     let mut backup = Command::new(env!("CARGO_BIN_EXE_kvd"));
-    backup.arg("backup").arg(&file).args(["--join", &servers.join_addresses(1), "--data"]);
+    backup.arg("backup").arg(&file).arg("--data");
     rig::succeeds(backup.arg(servers.data(1)));
 
     servers.restore_all(&file);

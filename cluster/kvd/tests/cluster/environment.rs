@@ -20,7 +20,7 @@ const NOBODY: u32 = 65534;
 #[test]
 fn a_server_under_nohup_outlives_its_terminal() {
     let servers = Servers::start("nohup", TIMEOUT, |servers| {
-        servers.spawn(1, Command::new("nohup").arg(KVD).args(servers.options(1, 1)));
+        servers.spawn_founder(1, Command::new("nohup").arg(KVD).args(servers.options(1, 1)));
     });
 
     servers.signal(1, "HUP");
@@ -43,6 +43,8 @@ fn an_unprivileged_user_serves_and_restores_on_a_volume_of_root() {
 
     install_kvd(&folder.join("kvd"));
     create_volume(&folder.join("first"));
+    let options = ["--id", "1", "--cluster", "1=127.0.0.1:0", "--data", "first"];
+    succeeds(kvd_as_nobody(&folder).arg("init").args(options));
     serve_and_stop(&folder, "first");
 
     create_volume(&folder.join("second"));

@@ -43,8 +43,13 @@ impl Deref for Servers {
 /// Starts a server with the files of server `id`, and with `claimed` as its `--id`.
 pub fn run_as(servers: &rig::Servers, id: usize, claimed: usize, options: &[&str]) {
     let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
-    kvd.args(options).args(["--id", &claimed.to_string(), "--log-bytes", LOG_BYTES, "--data"]);
-    servers.spawn(id, kvd.arg(servers.data(id)));
+    kvd.args(["--id", &claimed.to_string(), "--log-bytes", LOG_BYTES]).args(options);
+    kvd.arg("--data").arg(servers.data(id));
+    if id <= 3 && options.contains(&"--cluster") {
+        servers.spawn_founder(id, &mut kvd);
+    } else {
+        servers.spawn(id, &mut kvd);
+    }
 }
 
 /// Starting servers.

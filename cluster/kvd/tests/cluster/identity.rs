@@ -215,7 +215,7 @@ fn options_that_do_not_match_the_data_directory_are_refused() {
     assert_mentions(&text, r#"the cluster "kvd", and this server to "staging""#);
 }
 
-/// If all servers made this mistake, they would bootstrap an empty cluster and hide the real data.
+/// Otherwise the server would wait, or would recover from the others and make its real data stale.
 #[test]
 fn an_empty_directory_above_or_below_the_data_is_refused() {
     let cluster = Cluster::start(3);
@@ -301,7 +301,7 @@ fn backups_and_restores_exclude_each_other() {
     let folder = cluster.data_dir(0);
     cluster.stop(0);
     let text = restore_error(&folder, &new);
-    assert_mentions(&text, "another `restore` is running");
+    assert_mentions(&text, "another `init` or `restore` is running");
 
     drop(locks);
     // Files that interrupted commands have left behind do not block the next attempt.

@@ -43,7 +43,7 @@ install() {
         case $1 in
             -m) shift 2 ;;
             -g) transfer=(cp); shift 2 ;;
-            -d) mkdir -p "$2"; return ;;
+            -d) mkdir -p "${@: -1}"; return ;;
             *) paths+=("$(realpath -m "$1")"); shift ;;
         esac
     done
@@ -138,6 +138,10 @@ impl Machines {
         self.deliver_files(id);
         self.configure(id, membership);
         self.run(id, &pages::commands_of_block(pages::SET_UP, "useradd"));
+        if let Membership::Listed(_) = membership {
+            self.run(id, &pages::commands_of_block(pages::SET_UP, "kvd init"));
+        }
+        self.run(id, &pages::commands_of_block(pages::SET_UP, "systemctl enable"));
         self.servers.push(Server { id, address: self.addresses[id as usize].to_string() });
     }
 

@@ -33,7 +33,8 @@ fn a_restore_on_one_server_disturbs_no_other() {
     assert!(servers.is_running(2) && servers.has(2, "old"));
 }
 
-/// Server 1 loses its disk while its options still list only itself. It must not bootstrap again.
+/// Server 1 loses its disk while its options still list only itself. It must not bootstrap again,
+/// even if the operator runs `init` out of habit.
 #[test]
 fn the_first_server_of_a_grown_cluster_recovers_from_the_leader() {
     let servers = Servers::unstarted();
@@ -48,19 +49,20 @@ fn the_first_server_of_a_grown_cluster_recovers_from_the_leader() {
 
     servers.move_data_aside(1);
     servers.put(2, "new");
+    servers.run_offline(1, &["init"], &servers.member_entries(&[1]));
     start_alone();
     assert!(servers.has(1, "old") && servers.has(1, "new"), "it bootstrapped a second cluster");
 }
 
 /// After a power cut, two servers start before their volumes are mounted.
 #[test]
-fn late_volumes_bootstrap_no_cluster_with_wait_for_all() {
+fn late_volumes_bootstrap_no_cluster() {
     let servers = Servers::start();
     servers.put(1, "old");
 
     servers.kill(3);
     let volumes = [1, 2].map(|id| servers.move_data_aside(id));
-    let options = ["--wait-for-all", "--cluster", &servers.member_entries(&[1, 2, 3]).join(",")];
+    let options = ["--cluster", &servers.member_entries(&[1, 2, 3]).join(",")];
     for id in 1..=2 {
         servers.run_with(id, &options);
     }

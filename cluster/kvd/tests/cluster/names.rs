@@ -52,6 +52,10 @@ fn servers_start_when_their_names_resolve() {
     std::fs::write(servers.folder.join("nsswitch"), "hosts: files\n").unwrap();
     let prints = |text| servers.process(1).line_with(text, TIMEOUT).is_some();
 
+    for id in 1..=3 {
+        rig::init(Command::new(env!("CARGO_BIN_EXE_kvd")).args(servers.options(id, 3)));
+    }
+
     // A server whose own name does not resolve says so, and is restarted.
     publish_names(&servers, &[]);
     start_machine(&servers, 1);

@@ -64,8 +64,8 @@ impl Machines {
             let mut server = Command::new("ip");
             server
                 .args(["netns", "exec", &machines.namespace(id as u32), env!("CARGO_BIN_EXE_kvd")])
-                .args(["--insecure", "--id", &id.to_string(), "--cluster", &members.join(",")]);
-            machines.servers.spawn(id, server.arg("--data").arg(machines.servers.data(id)));
+                .args(["--id", &id.to_string(), "--insecure", "--cluster", &members.join(",")]);
+            machines.servers.spawn_founder(id, server.arg("--data").arg(machines.servers.data(id)));
         }
         Ok(machines)
     }

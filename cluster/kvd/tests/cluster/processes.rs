@@ -161,17 +161,18 @@ impl Cluster {
                 data: self.data_dir(server),
                 record: self.file("events"),
                 bug,
+                is_new: self.rig.is_new(id_of(server)),
             }),
         }
     }
 
     fn kvd_command(&self, server: usize) -> Command {
         let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
+        kvd.arg("--id").arg(id_of(server).to_string());
         if self.credentials.is_some() {
             kvd.arg("--tls").arg(self.file("certs"));
             kvd.arg("--token-file").arg(self.file("token"));
         }
-        kvd.arg("--id").arg(id_of(server).to_string());
         kvd.arg("--cluster").arg(self.members_seen_by(server));
         kvd.args(["--listen", "127.0.0.1:0", "--log-bytes", LOG_BYTES]);
         kvd.arg("--record").arg(self.file("events"));
@@ -190,7 +191,11 @@ impl Cluster {
 
     /// Starts a server from its data directory. It gets a new port, to which its links then lead.
     pub fn start_server(&self, server: usize) {
-        self.rig.spawn(id_of(server), &mut self.server_command(server));
+        let mut command = self.server_command(server);
+        match self.program {
+            Program::Kvd => self.rig.spawn_founder(id_of(server), &mut command),
+            Program::Disturbed(_) => self.rig.spawn(id_of(server), &mut command),
+        }
         let address = self.rig.listens_at(id_of(server));
         *self.addresses[server].lock() = address;
         for from in (0..self.len()).filter(|from| *from != server) {

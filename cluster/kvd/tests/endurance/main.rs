@@ -35,7 +35,7 @@ fn measure(store_bytes: u64, value_bytes: u64) -> Measurement {
         let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
         // Scale the log with the store. The default is about a tenth of 600 MB.
         kvd.args(servers.options(1, 1)).args(["--log-bytes", &(store_bytes / 10).to_string()]);
-        servers.spawn(1, &mut kvd);
+        servers.spawn_founder(1, &mut kvd);
     });
 
     // The first write also waits for the election.

@@ -65,7 +65,7 @@ impl Cluster {
 fn spawn_server(program: &Path, servers: &Servers, id: usize) {
     let mut server = Command::new(program);
     server.arg("serve").args(servers.options(id, Cluster::SIZE));
-    servers.spawn(id, server.arg("--tls").arg(certificates(servers)));
+    servers.spawn_founder(id, server.arg("--tls").arg(certificates(servers)));
 }
 
 pub(super) fn certificates(servers: &Servers) -> PathBuf {

@@ -28,7 +28,7 @@ fn command(name: &str) -> Command {
 
 fn serve_all(servers: &Servers) {
     for id in 1..=3 {
-        servers.spawn(id, command("serve").args(servers.options(id, 3)));
+        servers.spawn_founder(id, command("serve").args(servers.options(id, 3)));
     }
 }
 

@@ -35,7 +35,7 @@ fn certs(servers: &Servers) -> String {
 fn serve_all(servers: &Servers) {
     for id in 1..=3 {
         let options = servers.options(id, 3);
-        servers.spawn(id, command("serve").args(options).args(["--tls", &certs(servers)]));
+        servers.spawn_founder(id, command("serve").args(options).args(["--tls", &certs(servers)]));
     }
 }
 

@@ -33,7 +33,10 @@ fn serve_bank(servers: &Servers, ids: RangeInclusive<usize>) {
     for id in ids {
         let group = if id <= 3 { 0 } else { 1 };
         let mut serve = bank_command(servers, "serve", group);
-        servers.spawn(id, serve.args(["--id", &id.to_string(), "--data"]).arg(servers.data(id)));
+        servers.spawn_founder(
+            id,
+            serve.args(["--id", &id.to_string(), "--data"]).arg(servers.data(id)),
+        );
     }
 }
 

@@ -43,7 +43,7 @@ impl StoreCluster {
             Some(group) => serve.env("GROUP", group),
             None => serve.env_remove("GROUP"),
         };
-        servers.spawn(id, &mut serve);
+        servers.spawn_founder(id, &mut serve);
     }
 
     fn connect<M: Service>(&self, servers: &Servers) -> daemon::Client<M> {

@@ -1,7 +1,9 @@
-//! The rules by which servers with new data directories agree to form a cluster.
+//! The rules by which servers agree to form a cluster, after `init` or `restore` has filled their
+//! data directories.
 //!
 //! A cluster is identified by its *founders*: the random ids of the directories that formed it. All
-//! of them must save the same set, so only the server with the lowest id proposes one:
+//! of them must save the same set, so the server with the lowest id proposes one, as soon as it has
+//! met a majority:
 //!
 //! ```text
 //!   server 1                                     server 2
@@ -9,21 +11,13 @@
 //!   saves nothing    ── offers the founders ──▶  saves them, and belongs to the cluster
 //!   saves them       ◀── names the founders ──
 //! ```
-//! Each arrow is a handshake. In the last step, server 1 joins a cluster that exists, so that rule
-//! is in `joining`. Below, `ours` is this server's `identity.json`, and `theirs` is that of a peer.
+//! Each arrow is a handshake. In the last step, server 1 joins a cluster that exists, as the
+//! remaining servers do, so those rules are in `joining`. Below, `ours` is this server's
+//! `identity.json`, and `theirs` is that of a peer.
 
 use super::{Handshake, Ruling, Situation, majority, refuse, refuse_other_members};
 use crate::advice::Advice;
-use crate::config::Founding;
-use crate::identity::disk::DiskSummary;
 use crate::identity::stored::{Founders, Stored};
-
-/// Whether a directory may become a founder. An empty one that has a roster got it from a running
-/// cluster, so it must join that cluster instead.
-pub(super) fn may_bootstrap(stored: &Stored, disk: DiskSummary, founding: Founding) -> bool {
-    let is_joining = founding == Founding::Never || stored.roster.is_some();
-    stored.is_new && (disk.has_data || !is_joining)
-}
 
 /// Bootstraps a cluster with other new servers, or says which of them are missing.
 /// Sets `offer` if this server's next handshakes should propose the founders.
@@ -32,34 +26,25 @@ pub(super) fn bootstrap(
     ours: &mut Stored,
     offer: &mut Founders,
 ) -> Ruling {
-    let id = ours.id;
-    if !may_bootstrap(ours, situation.disk, situation.founding) {
-        let others = ours.voters().into_iter().filter(|other| *other != id).collect();
-        return refuse(
-            format!("server {id} has an empty data directory, and waits to join its cluster"),
-            Advice::Start(others),
-        );
-    }
-
     // Both lists are in the order of the servers' ids.
     let (compatible, incompatible): (Vec<_>, Vec<_>) = situation
         .pending
         .values()
-        .filter(|peer| peer.offer.is_some())
+        .filter(|peer| peer.offer.is_some() && peer.has_data)
         .partition(|peer| can_bootstrap_with(situation, peer));
     let mut candidates: Founders =
         compatible.iter().map(|peer| (peer.stored.id, peer.stored.epoch.dir)).collect();
-    candidates.insert(id, ours.epoch.dir);
+    candidates.insert(ours.id, ours.epoch.dir);
 
-    match choose_action(situation, compatible.first().copied(), &candidates) {
+    match choose_action(situation, &compatible, &candidates) {
         Action::Accept(founders) => {
             ours.assign_to_cluster(founders);
             return Ok(());
         }
-        Action::Offer => offer.clone_from(&candidates),
+        Action::Offer(founders) => offer.clone_from(founders),
         Action::Wait => {
             if let Some(peer) = incompatible.first() {
-                report_incompatibility(situation, peer)?;
+                return refuse_incompatible(situation, peer);
             }
         }
     }
@@ -70,78 +55,81 @@ pub(super) fn bootstrap(
 enum Action<'a> {
     /// Save these founders, and so become part of their cluster.
     Accept(&'a Founders),
-    /// Propose the current candidates as the founders.
-    Offer,
+    /// Propose these founders.
+    Offer(&'a Founders),
     Wait,
 }
 
-/// Chooses this server's next step. The `candidates` are this server and all compatible peers that
-/// have called, and `lowest_peer` is the one with the lowest id among those peers.
+/// Chooses this server's next step. The `candidates` are this server and the `compatible` peers.
 fn choose_action<'a>(
-    situation: Situation<'_>,
-    lowest_peer: Option<&'a Handshake>,
+    situation: Situation<'a>,
+    compatible: &[&'a Handshake],
     candidates: &'a Founders,
 ) -> Action<'a> {
     let ours = situation.stored;
-
-    // If another server is responsible for the offer, this one can only accept it.
-    if let Some(proposer) = lowest_peer.filter(|peer| peer.stored.id < ours.id) {
-        return match &proposer.offer {
-            Some(offer) if ours.is_among(offer) && are_enough_founders(situation, offer) => {
-                Action::Accept(offer)
-            }
-            _ => Action::Wait,
-        };
-    }
-
-    // An empty server that lists only itself may be the original member of a cluster that has
-    // since grown. So it first waits to see whether other members call.
     if ours.members.len() == 1 {
-        let may_begin = situation.has_waited || situation.disk.has_data;
-        return if may_begin { Action::Accept(candidates) } else { Action::Wait };
+        return Action::Accept(candidates);
     }
 
-    let are_all_present = candidates.len() == ours.members.len();
-    let may_omit_absent = situation.has_waited && are_enough_founders(situation, candidates);
-    if are_all_present || may_omit_absent { Action::Offer } else { Action::Wait }
+    // A peer may be accepting this server's offer right now, and would be left in a cluster of its
+    // own if the offer changed. An offer names no lower id than its sender's, so two servers cannot
+    // wait for each other.
+    let is_offer_open = situation.offer.iter().all(|(id, dir)| candidates.get(id) == Some(dir));
+    if is_majority(situation, situation.offer) && is_offer_open {
+        return Action::Offer(situation.offer);
+    }
+
+    let mut offers = compatible.iter().filter_map(|peer| peer.offer.as_ref());
+    if let Some(offer) = offers.find(|offer| ours.is_among(offer)) {
+        return Action::Accept(offer);
+    }
+
+    let has_lowest_id = compatible.iter().all(|peer| peer.stored.id > ours.id);
+    if has_lowest_id && is_majority(situation, candidates) {
+        Action::Offer(candidates)
+    } else {
+        Action::Wait
+    }
 }
 
 /// The bootstrap is not complete yet. If the `candidates` are still too few after all running
 /// servers have had time to call, the operator is told to start the others.
 fn wait_for_founders(situation: Situation<'_>, ours: &Stored, candidates: &Founders) -> Ruling {
     let id = ours.id;
+    let command = if ours.began_with_init() { "init" } else { "restore" };
+    let finding = format!(
+        "server {id} is new, and bootstraps a cluster once most servers have started after the \
+         command `{command}`"
+    );
+
     let missing = ours.members.iter().copied().filter(|other| !candidates.contains_key(other));
-    let is_overdue = situation.has_waited && !are_enough_founders(situation, candidates);
-    let advice = if is_overdue { Advice::Start(missing.collect()) } else { Advice::Wait };
-    refuse(format!("server {id} is new, and waits for the others to bootstrap a cluster"), advice)
+    let is_overdue = situation.has_waited && !is_majority(situation, candidates);
+    refuse(finding, if is_overdue { Advice::Start(missing.collect()) } else { Advice::Wait })
 }
 
-/// Founders must begin with the same members and the same data: none, or that of one backup.
+/// Founders must begin with the same members and the same data: one initial state, or one backup.
 fn can_bootstrap_with(situation: Situation<'_>, peer: &Handshake) -> bool {
     peer.stored.members == situation.stored.members
-        && peer.has_data == situation.disk.has_data
         && peer.stored.origin() == situation.stored.origin()
 }
 
-/// A cluster needs a majority of its members to elect a leader. `--wait-for-all` demands all.
-fn are_enough_founders(situation: Situation<'_>, founders: &Founders) -> bool {
-    let member_count = situation.stored.members.len();
-    match situation.founding {
-        Founding::All => founders.len() == member_count,
-        Founding::Majority | Founding::Never => founders.len() >= majority(member_count),
-    }
+/// A cluster needs a majority of its members to elect a leader.
+fn is_majority(situation: Situation<'_>, founders: &Founders) -> bool {
+    founders.len() >= majority(situation.stored.members.len())
 }
 
-/// Says why `peer` fails [`can_bootstrap_with`], unless it merely has not been restored.
-fn report_incompatibility(situation: Situation<'_>, peer: &Handshake) -> Ruling {
+/// Says why `peer` fails [`can_bootstrap_with`].
+fn refuse_incompatible(situation: Situation<'_>, peer: &Handshake) -> Ruling {
     let ours = situation.stored;
     let theirs = &peer.stored;
     if theirs.members != ours.members {
         return refuse_other_members(ours, theirs);
     }
-    if peer.has_data {
-        let finding = format!("server {} and server {} have different backups", theirs.id, ours.id);
-        return refuse(finding, Advice::Choose(situation.history(), peer.history()));
+
+    let servers = format!("server {} and server {}", theirs.id, ours.id);
+    if ours.began_with_init() && theirs.began_with_init() {
+        return refuse(format!("{servers} have different initial states"), Advice::RepeatInit);
     }
-    Ok(())
+    let finding = format!("{servers} have different backups");
+    refuse(finding, Advice::Choose(situation.history(), peer.history()))
 }

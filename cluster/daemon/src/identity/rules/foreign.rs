@@ -22,6 +22,13 @@ pub(super) fn refuse_foreign_cluster(
     let foreign = foreign_voters(situation, ours);
     let is_outnumbered = foreign.len() >= quorum;
 
+    // The directory has nothing but the initial state, so there is no history to choose.
+    if ours.is_new && ours.began_with_init() {
+        let finding = describe_needless_init(ours, &peer.stored);
+        let advice = Advice::Refill(id);
+        return if is_outnumbered { exit(finding, advice) } else { refuse(finding, advice) };
+    }
+
     // Servers that start together can accept different bootstrap offers. If too few of this
     // server's founders are left for a majority, it must try again.
     let is_unused = !ours.is_new && ours.is_unused(situation.disk);
@@ -43,6 +50,19 @@ pub(super) fn refuse_foreign_cluster(
     // The advice suggests moving the directory of the suspect aside.
     let (suspect, established) = if ours.is_new { (own, other) } else { (other, own) };
     refuse(finding, Advice::Choose(suspect, established))
+}
+
+/// Why a directory from `init` cannot become part of the cluster of `theirs`.
+fn describe_needless_init(ours: &Stored, theirs: &Stored) -> String {
+    let reason = if theirs.began_with_init() && theirs.origin() != ours.origin() {
+        "that began with another initial state"
+    } else {
+        "already"
+    };
+    format!(
+        "the command `init` was run for server {}, but server {} belongs to a cluster {reason}",
+        ours.id, theirs.id
+    )
 }
 
 /// The ids of this server's voters that have recently called from another cluster.

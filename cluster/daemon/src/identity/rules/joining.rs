@@ -1,9 +1,9 @@
 //! The rules that assign a new data directory to a cluster.
 //!
-//! A directory is *new* if it is empty or has just been restored from a backup. It either joins a
-//! cluster that exists, or bootstraps one with other new directories, which become that cluster's
-//! *founders*. The danger is a second, empty cluster next to the one with the data, so a directory
-//! waits whenever it is in doubt.
+//! A directory is *new* if it is empty, or if `init` or `restore` has just filled it. An empty one
+//! can only join a cluster that exists. A filled one may also bootstrap a cluster with other new
+//! directories, which become that cluster's *founders*. The danger is a second, empty cluster next
+//! to the one with the data, so a directory waits whenever it is in doubt.
 //!
 //! `ours` is the next content of this server's `identity.json`, and `theirs` is that of a peer. A
 //! rule returns `Ok` once the directory has a cluster, and otherwise says what it is waiting for.
@@ -15,7 +15,7 @@ use super::{
     Handshake, Ruling, Situation, exit, majority, refuse, refuse_foreign_cluster,
     refuse_other_members,
 };
-use crate::advice::{Advice, IF_LOST};
+use crate::advice::{Advice, IF_LOST, IF_NEW};
 use crate::identity::roster::Roster;
 use crate::identity::stored::{Founders, Stored};
 
@@ -25,41 +25,31 @@ pub(super) fn find_cluster(
     ours: &mut Stored,
     offer: &mut Founders,
 ) -> Ruling {
-    if let Some(peer) = peer_that_names_us_founder(situation) {
-        join_cluster(situation, ours, peer)
-    } else if situation.disk.has_data {
-        assign_restored_directory(situation, ours, offer)
+    if situation.disk.has_data {
+        assign_filled_directory(situation, ours, offer)
     } else {
-        assign_empty_directory(situation, ours, offer)
+        assign_empty_directory(situation, ours)
     }
 }
 
-/// The best informed member of a cluster that has this directory among its founders.
-///
-/// A founder joins without a majority, unless it may be a copy from before the bootstrap. Two such
-/// copies would elect each other, and serve an empty store.
-fn peer_that_names_us_founder(situation: Situation<'_>) -> Option<&Handshake> {
-    let ours = situation.stored;
-    let peers = || situation.cluster_members().filter(|peer| ours.is_among(&peer.stored.founders));
-    let may_be_stale =
-        !situation.is_created_here && !situation.disk.has_data && peers().any(|peer| peer.has_data);
-    if may_be_stale {
-        return None;
-    }
-    peers().max_by_key(|peer| peer.stored.membership_changes())
-}
-
-/// A restored directory goes only with others from the same backup, because any other log differs.
-fn assign_restored_directory(
+/// A filled directory goes only with others that have the same origin, because any other log
+/// differs.
+fn assign_filled_directory(
     situation: Situation<'_>,
     ours: &mut Stored,
     offer: &mut Founders,
 ) -> Ruling {
-    if let Some(peer) = peer_restored_earlier(situation) {
+    let member = peer_that_names_us_founder(situation).or_else(|| peer_started_earlier(situation));
+    if let Some(peer) = member {
         return join_cluster(situation, ours, peer);
     }
 
-    let ruling = bootstrap(situation, ours, offer);
+    // `restore` is meant to replace a cluster that was in use, but `init` never is.
+    let ruling = if ours.began_with_init() && situation.knows_used_cluster {
+        wait_for_known_cluster(situation)
+    } else {
+        bootstrap(situation, ours, offer)
+    };
 
     // If the bootstrap makes no progress while another cluster calls, report that cluster instead.
     let is_stuck = ruling.is_err() && offer.is_empty();
@@ -69,14 +59,46 @@ fn assign_restored_directory(
     }
 }
 
-/// A member of a cluster that has already bootstrapped from the same backup, without this server.
-fn peer_restored_earlier(situation: Situation<'_>) -> Option<&Handshake> {
+/// The best informed member of a cluster that has this directory among its founders.
+fn peer_that_names_us_founder(situation: Situation<'_>) -> Option<&Handshake> {
     let ours = situation.stored;
-    let same_backup =
+    let peers = situation.cluster_members().filter(|peer| ours.is_among(&peer.stored.founders));
+    peers.max_by_key(|peer| peer.stored.membership_changes())
+}
+
+/// A directory from `init` waits for a handshake of the cluster that it has heard from.
+fn wait_for_known_cluster(situation: Situation<'_>) -> Ruling {
+    let id = situation.stored.id;
+    let finding =
+        format!("server {id} has heard from a cluster with data, and bootstraps no other");
+    refuse(finding, advice_to_reach_cluster(situation))
+}
+
+/// What to do if no member of a cluster has called, although all have had time to.
+fn advice_to_reach_cluster(situation: Situation<'_>) -> Advice {
+    let id = situation.stored.id;
+    let voters = situation.stored.voters();
+    let is_absent = |other: &u32| *other != id && !situation.pending.contains_key(other);
+    let absent: Vec<u32> = voters.iter().copied().filter(is_absent).collect();
+    if !situation.has_waited {
+        Advice::Wait
+    } else if voters.len() == 1 {
+        Advice::Join(id)
+    } else if absent.is_empty() {
+        Advice::MountVolumes
+    } else {
+        Advice::Start(absent)
+    }
+}
+
+/// A member of a cluster that has already bootstrapped from the same data, without this server.
+fn peer_started_earlier(situation: Situation<'_>) -> Option<&Handshake> {
+    let ours = situation.stored;
+    let same_origin =
         || situation.cluster_members().filter(|peer| peer.stored.origin() == ours.origin());
 
-    // If the cluster knows this server by another directory, the backup is stale by now.
-    let is_stale = same_backup().any(|peer| {
+    // If the cluster knows this server by another directory, this one is stale by now.
+    let is_stale = same_origin().any(|peer| {
         let known = peer.stored.known.get(&ours.id);
         peer.stored.founders.contains_key(&ours.id)
             || known.is_some_and(|known| known.dir != ours.epoch.dir)
@@ -85,30 +107,29 @@ fn peer_restored_earlier(situation: Situation<'_>) -> Option<&Handshake> {
         return None;
     }
 
-    same_backup().find(|peer| {
+    same_origin().find(|peer| {
         let members_fit = peer.stored.roster.is_some() || peer.stored.members == ours.members;
         peer.stored.raft_number(ours.id) == ours.raft_number(ours.id) && members_fit
     })
 }
 
 /// An empty directory joins a cluster once a majority of its voters has answered with data, because
-/// fewer may be strays from another cluster. It bootstraps only if nobody has data.
-fn assign_empty_directory(
-    situation: Situation<'_>,
-    ours: &mut Stored,
-    offer: &mut Founders,
-) -> Ruling {
-    if let Some(peer_with_data) = situation.pending.values().find(|peer| peer.has_data) {
-        return match choose_cluster(situation) {
-            Ok(member) => join_cluster(situation, ours, member),
-            Err(advice) => wait_for_majority(situation, peer_with_data, advice),
-        };
-    }
+/// fewer may be strays from another cluster. It never bootstraps one, because a volume that is not
+/// mounted looks empty too.
+fn assign_empty_directory(situation: Situation<'_>, ours: &mut Stored) -> Ruling {
+    let is_fresh_from_init = |peer: &Handshake| peer.stored.is_new && peer.stored.began_with_init();
+    let mut peers = situation.pending.values();
+    let Some(peer_with_data) = peers.find(|peer| peer.has_data && !is_fresh_from_init(peer)) else {
+        let id = ours.id;
+        let finding = format!(
+            "server {id} has an empty data directory, and waits to join its cluster. {IF_NEW}"
+        );
+        return refuse(finding, advice_to_reach_cluster(situation));
+    };
 
-    // Earlier releases bootstrap a cluster without founders.
-    match situation.cluster_members().find(|peer| peer.stored.founders.is_empty()) {
-        Some(peer) => join_cluster(situation, ours, peer),
-        None => bootstrap(situation, ours, offer),
+    match choose_cluster(situation) {
+        Ok(member) => join_cluster(situation, ours, member),
+        Err(advice) => wait_for_majority(situation, peer_with_data, advice),
     }
 }
 
@@ -190,7 +211,7 @@ fn join_cluster(situation: Situation<'_>, ours: &mut Stored, peer: &Handshake) -
         return refuse(finding, Advice::Retire);
     }
 
-    // Only an empty directory adopts the peer's members, because a restored directory has its
+    // Only an empty directory adopts the peer's members, because a filled directory has its
     // members in its own log.
     if !situation.disk.has_data {
         adopt_members(ours, theirs)?;

@@ -5,17 +5,17 @@
 
 use super::{Caller, Decision, Handshake, Situation, decide};
 use crate::advice::Advice;
-use crate::config::{Founding, Members};
+use crate::config::Members;
 use crate::identity::disk::DiskSummary;
 use crate::identity::roster::Roster;
-use crate::identity::stored::{Founders, Stored};
+use crate::identity::stored::{Founders, Origin, Stored};
 use crate::membership::peer::Role;
 
 const DISK: DiskSummary = DiskSummary { has_data: true, is_blank: false, term: 1, last: 1 };
 
 /// The file of a directory that has just been restored from the backup with this digest.
 fn restored(id: u32, backup: u64) -> Stored {
-    Stored::new("test", id, &[1, 2, 3], Some(backup))
+    Stored::new("test", id, &[1, 2, 3], Some(Origin::Backup(backup)))
 }
 
 /// The file of a member. All such files have the same founders.
@@ -34,14 +34,13 @@ fn roster_without(number: usize) -> Option<Roster> {
 }
 
 fn decide_on_call(ours: &Stored, theirs: &Stored) -> Decision {
-    let founding = Founding::Majority;
     let situation = Situation {
         stored: ours,
         disk: DISK,
-        founding,
-        pending: &[(2, Handshake::new(theirs, DISK, founding, &Founders::new()))].into(),
+        offer: &Founders::new(),
+        pending: &[(2, Handshake::new(theirs, DISK, &Founders::new()))].into(),
         has_waited: true,
-        is_created_here: false,
+        knows_used_cluster: false,
         raft_runs: true,
         can_start_over: true,
     };

@@ -1,7 +1,6 @@
-//! When an empty or restored data directory bootstraps a cluster, joins one, or keeps waiting.
+//! When a data directory bootstraps a cluster, joins one, or keeps waiting.
 //!
-//! The directories that bootstrap a cluster are its *founders*. A disk that is *declared new* lets
-//! Raft vote immediately, whereas any other empty disk must first recover from the leader.
+//! The directories that bootstrap a cluster are its *founders*.
 //!
 //! A [`Group`] has three servers without Raft and without a network, whose handshakes a test
 //! exchanges by hand. A server's verdict is `Fits` if it admits the other one, `Refused` if it does
@@ -15,30 +14,13 @@ use crate::advice::Advice;
 use crate::config::Members;
 use crate::identity::disk::DiskSummary;
 use crate::identity::handshakes::HANDSHAKE_LIFETIME;
-use crate::identity::stored::Stored;
+use crate::identity::stored::{Origin, Stored};
 use crate::identity::{Identity, join};
 use crate::membership::peer::Peer;
 
 /// Skips the time that a new server gives all running servers to call it.
 fn stop_waiting_for_peers(server: &Identity) {
     server.handshakes.lock().waits_until = labrt::now();
-}
-
-#[test]
-fn only_a_directory_that_has_just_bootstrapped_its_cluster_is_declared_new() {
-    let mut group = Group::new();
-    group.restart(3); // its directory could be a stale copy
-    group.connect_all();
-    let declared = |group: &Group| [1, 2, 3].map(|id| group.server(id).persister.is_declared_new());
-    assert_eq!(declared(&group), [true, true, false]);
-
-    // A directory that replaces a lost one may have forgotten votes.
-    for id in 1..=3 {
-        group.give_data(id);
-    }
-    group.wipe_disk(2);
-    group.connect_all();
-    assert_eq!(declared(&group), [false; 3]);
 }
 
 /// A bootstrap is started over by periodic work, which a program need not do. This one does none.
@@ -48,8 +30,7 @@ fn a_failed_bootstrap_stops_a_program_that_cannot_start_over() {
 
     // Servers 1 and 2 bootstrap a second cluster, without waiting for server 3.
     for id in [1, 2] {
-        group.wipe_disk(id);
-        stop_waiting_for_peers(group.server(id));
+        group.init_again(id);
     }
     let [one, two, three] = [1, 2, 3].map(|id| group.server(id));
     let calls_until_admitted = (1..=3).find(|_| both_admit(&connect(one, two)));
@@ -67,7 +48,9 @@ fn a_failed_bootstrap_stops_a_program_that_cannot_start_over() {
 /// A member's pre-vote begins a recovery without changing the term.
 #[test]
 fn a_server_that_recovers_in_term_0_keeps_its_cluster() {
-    let mut group = Group::bootstrapped();
+    let mut group = Group::with_data();
+    group.wipe_disk(3);
+    group.connect_all();
 
     // Save a header as Raft does: a checksum, followed by its encoding.
     let mut header = raft::offline::SavedHeader::default();
@@ -82,14 +65,14 @@ fn a_server_that_recovers_in_term_0_keeps_its_cluster() {
     assert_eq!(disk.header(), sealed);
 }
 
-/// Two servers start without their volumes. The third one, which has the data, calls them once and
-/// then goes down for longer than its handshake is remembered.
+/// Two servers get `init` without their volumes. The third one, which has the data, calls them once
+/// and then goes down for longer than its handshake is remembered.
 #[test]
 fn a_server_that_has_heard_from_one_with_data_never_bootstraps() {
     let mut group = Group::with_data();
     group.connect_all();
     for id in 1..=2 {
-        group.wipe_disk(id);
+        group.init_again(id);
     }
 
     let [one, two, with_data] = [1, 2, 3].map(|id| group.server(id));
@@ -111,8 +94,10 @@ fn a_restored_directory_that_was_never_used_is_new_again() {
     const BACKUP_DIGEST: u64 = 99;
     // The restore has left the disk in term 1 with 7 entries, so term 2 shows that Raft has run.
     let disk = |term| DiskSummary { has_data: true, is_blank: false, term, last: 7 };
-    let new =
-        Stored { restored: Some((1, 7)), ..Stored::new("kvd", 1, &[1, 2, 3], Some(BACKUP_DIGEST)) };
+    let new = Stored {
+        restored: Some((1, 7)),
+        ..Stored::new("kvd", 1, &[1, 2, 3], Some(Origin::Backup(BACKUP_DIGEST)))
+    };
     for (term, is_new) in [(1, true), (2, false)] {
         let mut stored = Stored { is_new: false, founders: [(1, 5)].into(), ..new.clone() };
         stored.prepare_start(disk(term));

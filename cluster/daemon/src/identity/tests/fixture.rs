@@ -6,11 +6,14 @@
 use std::path::PathBuf;
 
 use labrt::{Persister, Write};
+use raft::offline::begin_group_with;
 use wire::{Introduction as _, Verdict};
 
-use crate::config::{Founding, Members, Settings};
+use crate::config::{Members, Settings};
 use crate::identity::directory::DataDir;
+use crate::identity::disk::DiskSummary;
 use crate::identity::filesystem::IDENTITY_FILE;
+use crate::identity::stored::{Origin, Stored};
 use crate::identity::{Identity, has_data};
 use crate::membership::peer::Peer;
 
@@ -21,19 +24,35 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// Three new servers, which have not met yet.
+    /// Three servers after `init`, which have not met yet.
     pub(super) fn new() -> Group {
         let mut group = Group { dir: tempfile::tempdir().unwrap(), servers: Vec::new() };
         for id in 1..=3 {
             std::fs::create_dir_all(group.data_dir(id)).unwrap();
             // Without a log file, the server would conclude that its directory was emptied.
             std::fs::write(group.data_dir(id).join("log-0000000000000001"), "").unwrap();
-            group.servers.push(group.open(id, &Persister::new()));
+            group.servers.push(group.open(id, &group.init(id)));
         }
         group
     }
 
-    /// Three servers that have bootstrapped a cluster, but have no data yet.
+    /// Writes the file that `init` would write. Returns the disk, which has the initial state.
+    fn init(&self, id: u32) -> Persister {
+        let disk = Persister::new();
+        begin_group_with(&disk, Vec::new()).unwrap();
+        let DiskSummary { term, last, .. } = DiskSummary::of(&disk);
+        let new = Stored::new("test", id, &[1, 2, 3], Some(Origin::InitialState(1)));
+        let directory = DataDir::open(&self.data_dir(id)).unwrap();
+        Stored { restored: Some((term, last)), ..new }.write(&directory).unwrap();
+        disk
+    }
+
+    /// Gives a stopped server a new directory, and runs `init` in it.
+    pub(super) fn init_again(&mut self, id: u32) {
+        self.servers[id as usize - 1] = self.open(id, &self.init(id));
+    }
+
+    /// Three servers that have bootstrapped a cluster, but have logged nothing yet.
     pub(super) fn bootstrapped() -> Group {
         let group = Self::new();
         group.connect_all();
@@ -78,7 +97,7 @@ impl Group {
         let settings =
             Settings { id: Some(id), cluster: Some(members), listen, data, ..Settings::default() };
         let config = settings.complete("test").unwrap();
-        Identity::open(&config, Founding::Majority, DataDir::open(&self.data_dir(id))?, persister)
+        Identity::open(&config, DataDir::open(&self.data_dir(id))?, persister)
     }
 
     pub(super) fn restart(&mut self, id: u32) {
@@ -90,8 +109,9 @@ impl Group {
     pub(super) fn give_data(&self, id: u32) {
         let disk = &self.server(id).persister;
         if !has_data(disk) {
-            raft::offline::begin_group_with(disk, Vec::new()).unwrap();
+            begin_group_with(disk, Vec::new()).unwrap();
         }
+        self.append(id);
     }
 
     /// Appends an entry to a server's log.

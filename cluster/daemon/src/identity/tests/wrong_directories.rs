@@ -67,6 +67,7 @@ fn a_copied_id_does_not_make_the_real_directory_stale() {
     group.connect_all();
 
     let mut elsewhere = Group::new();
+    elsewhere.wipe_disk(3);
     let copy = elsewhere.servers.remove(2);
     // The first round lets it join the cluster, and in the second it asks to be admitted.
     for id in [1, 2, 1, 2] {

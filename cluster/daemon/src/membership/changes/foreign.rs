@@ -1,8 +1,8 @@
 //! Keeps an operator from giving a member an address at which some other server is running.
 //!
-//! That happens if an address is mistyped, or if a new server was started with `--cluster` instead
-//! of `--join`, and has bootstrapped a cluster of its own. Raft would accept such a change, and
-//! then never reach the member. So the address is called first, to see who answers there.
+//! That happens if an address is mistyped, or if a new server got `init` instead of `--join`, and
+//! has bootstrapped a cluster of its own. Raft would accept such a change, and then never reach the
+//! member. So the address is called first, to see who answers there.
 
 use anyhow::{bail, ensure};
 

@@ -21,7 +21,7 @@ use anyhow::Context as _;
 use log::warn;
 
 use super::{Addresses, Join};
-use crate::advice::Advice;
+use crate::advice::{Advice, IF_NEW};
 use crate::client::affinity::ClusterDigest;
 use crate::config::{CLUSTER_REQUIRED, addresses_for_servers};
 use crate::identity::{self, DirectoryState, Removed};
@@ -46,14 +46,12 @@ pub(super) struct Search<'a> {
     pub(super) options: wire::Options,
     /// Looks up the servers at `--join`. `None` without that option.
     pub(super) join: Option<Join<'a>>,
-    /// Set by the search if the directory is empty, and a member of a cluster has answered.
-    pub(super) has_found_cluster: bool,
 }
 
 impl Search<'_> {
     /// Repeats [`attempt`](Self::attempt) until it succeeds, and logs each new reason for waiting.
     pub(super) fn wait_for_members(
-        &mut self,
+        &self,
         configured: Option<&Addresses>,
     ) -> anyhow::Result<Addresses> {
         let mut last_reason = String::new();
@@ -72,14 +70,14 @@ impl Search<'_> {
 
     /// Makes one attempt to find the members. `configured` holds those in `--cluster`. Each attempt
     /// reads the data directory again, because its volume may have been mounted meanwhile.
-    fn attempt(&mut self, configured: Option<&Addresses>) -> anyhow::Result<Attempt> {
+    fn attempt(&self, configured: Option<&Addresses>) -> anyhow::Result<Attempt> {
         let saved_peers = identity::members(self.dir)?;
         // These are the members as far as this machine can tell without asking anybody.
         let local = saved_peers.as_deref().map(present).or_else(|| configured.cloned());
 
         match identity::directory_state(self.dir)? {
             DirectoryState::Empty => self.find_for_empty_directory(local, saved_peers.is_some()),
-            DirectoryState::Restored(ids) => self.find_for_restored_directory(local, &ids),
+            DirectoryState::Filled(ids) => self.find_for_filled_directory(local, &ids),
             DirectoryState::InCluster { cluster_id, members, index } => {
                 let saved = saved_peers.as_deref().map(|peers| SavedMembers { peers, index });
                 self.find_for_used_directory(local, members.as_deref(), cluster_id, saved)
@@ -87,9 +85,9 @@ impl Search<'_> {
         }
     }
 
-    /// Finds the addresses of the members `ids`, with which the directory was restored. The servers
+    /// Finds the addresses of the members `ids`, for which the directory was filled. The servers
     /// at `--join` are the last resort, because they may still run the cluster from before that.
-    fn find_for_restored_directory(
+    fn find_for_filled_directory(
         &self,
         local: Option<Addresses>,
         ids: &[u32],
@@ -122,7 +120,7 @@ impl Search<'_> {
     /// Takes the members from a running cluster, if there is one that lists this server.
     /// `is_saved` is true if an earlier start has saved the `local` members in the directory.
     fn find_for_empty_directory(
-        &mut self,
+        &self,
         local: Option<Addresses>,
         is_saved: bool,
     ) -> anyhow::Result<Attempt> {
@@ -132,7 +130,6 @@ impl Search<'_> {
             let reason = "the data directory is no longer empty, and is read again";
             return Ok(Attempt::Wait(reason.to_owned()));
         }
-        self.has_found_cluster = report.as_ref().is_some_and(|report| !report.is_new);
 
         // At its first start with `--join`, a server needs a cluster to confirm its membership.
         let may_start_unconfirmed = is_saved || self.join.is_none();
@@ -144,7 +141,15 @@ impl Search<'_> {
             // The members may have been changed while all servers were stopped.
             (Some(report), Some(members)) if !report.has_changed => Ok(Attempt::Found(members)),
             (Some(_), _) => Ok(Attempt::Wait(not_a_member_message(self.id))),
-            (None, Some(members)) => Ok(Attempt::Found(members)),
+            (None, Some(members)) => {
+                let dir = self.dir.display();
+                warn!(
+                    target: "server",
+                    "the data directory {dir} is empty, so this server waits to join its cluster. \
+                     If it had data, check that its volume is mounted. {IF_NEW}"
+                );
+                Ok(Attempt::Found(members))
+            }
             (None, None) => Ok(Attempt::Wait(contacts.no_answer_message(self.id))),
         }
     }

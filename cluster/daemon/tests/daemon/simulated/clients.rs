@@ -61,9 +61,9 @@ fn a_client_outlives_all_servers_that_it_was_given() {
     });
 }
 
-/// Like the earliest releases, this server has no RPC that names its cluster.
+/// This server has no RPC that names its cluster, so it might belong to another one.
 #[test]
-fn a_client_calls_a_server_that_gives_no_report() {
+fn a_client_calls_no_server_that_gives_no_report() {
     simulate(PLAIN, |_| {
         // The test plays the server itself, and replies to each request with its amount.
         let members = member_list(&[TEST_HOST]).parse::<daemon::config::Members>().unwrap().0;
@@ -77,7 +77,7 @@ fn a_client_calls_a_server_that_gives_no_report() {
         server.listen_on(listener).unwrap();
 
         let client = connect(&[TEST_HOST]);
-        assert_eq!(try_add(&client, 5), Ok(5));
+        assert!(try_add(&client, 5).is_err());
     });
 }
 

@@ -147,13 +147,31 @@ impl Cluster {
         }
     }
 
-    /// Starts these servers as the members of one cluster, and waits until all are ready.
+    /// Runs `init` on machine `id`, for a cluster of `ids`.
+    pub fn try_init(&mut self, id: u8, ids: &[u8]) -> Exit {
+        self.launch(id, "init", &format!("--cluster {}", member_list(ids)));
+        self.wait_for_exit(id)
+    }
+
+    /// Runs `init` for each of these servers, which must succeed.
+    pub fn init(&mut self, ids: &[u8]) {
+        for &id in ids {
+            let Exit { code, text, .. } = self.try_init(id, ids);
+            assert_eq!(code, 0, "init of server {id}: {text}");
+        }
+    }
+
+    /// Starts these servers as the members of one cluster, and waits until all are ready. If none
+    /// has a directory yet, they get `init` first.
     pub fn start(&mut self, ids: &[u8]) {
         self.start_with(ids, "");
     }
 
     /// Like [`start`](Cluster::start), with further options for each server.
     pub fn start_with(&mut self, ids: &[u8], options: &str) {
+        if ids.iter().all(|id| !self.directories.contains_key(id)) {
+            self.init(ids);
+        }
         for &id in ids {
             self.serve(id, &format!("--cluster {} {options}", member_list(ids)));
         }

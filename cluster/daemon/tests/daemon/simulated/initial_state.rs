@@ -4,27 +4,18 @@
 //! `cluster.start` waits until its servers are ready, whereas `cluster.serve` does not wait.
 //! `assert_sums` checks the data of each server separately, by restoring it on another machine.
 
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::time::Duration;
-
 use daemon::{App, Exit, Process};
-use labrt::files::CallFault;
-use labrt::sim;
-use labrt::sim::Stalls;
 use rsm::timed::LogTime;
 
 use super::fixture::{
-    ALL, Cluster, Program, Sum, arguments, assert_sums, member_list, restart, simulate,
-    wait_until_ready,
+    ALL, Cluster, EXIT_FAILED, EXIT_MISCONFIGURED, Program, Sum, arguments, assert_failed,
+    assert_sums, member_list, restart, simulate, wait_until_ready,
 };
+use super::warnings::{assert_warned, capture_warnings};
 
 /// The initial sum in the build that bootstraps the cluster, and in a later build.
 const ORIGINAL: u64 = 300;
 const CHANGED: u64 = 100;
-
-/// Long enough for a server to save its initial state, if it is going to.
-const SNAPSHOT_TIME: Duration = Duration::from_secs(1);
 
 /// A build whose sum begins at `START`.
 fn plain<const START: u64>(line: &str, process: &Process) -> Exit {
@@ -41,7 +32,6 @@ fn a_rolling_restart_keeps_the_initial_state() {
     fn check_rolling_restart(cluster: &mut Cluster, ids: &[u8], new: Program) {
         cluster.start(ids);
         assert_eq!(cluster.add(ids, 1), ORIGINAL + 1);
-        labrt::sleep(SNAPSHOT_TIME);
 
         cluster.program = new;
         for &id in ids {
@@ -60,9 +50,10 @@ fn a_rolling_restart_keeps_the_initial_state() {
 fn empty_servers_get_the_initial_state_from_the_leader() {
     simulate(plain::<ORIGINAL>, |cluster| {
         let options = format!("--cluster {}", member_list(ALL));
+        cluster.init(ALL);
+        cluster.directories.remove(&3);
         cluster.serve_all(&[1, 2], &options);
         assert_eq!(cluster.add(&[1, 2], 1), ORIGINAL + 1);
-        labrt::sleep(SNAPSHOT_TIME);
 
         cluster.program = plain::<CHANGED>;
         cluster.serve(3, &options);
@@ -77,69 +68,41 @@ fn empty_servers_get_the_initial_state_from_the_leader() {
     });
 }
 
-/// The power fails at one call of the disk after the first request. Before the snapshot, that
-/// leaves only a log, as earlier releases did. A wrong build must then do no lasting harm.
+/// The build changes between `init` and the first start.
 #[test]
-fn a_log_without_a_snapshot_survives_a_wrong_build() {
-    /// Run N fails at the Nth call. This many calls reach beyond the snapshot.
-    const DISK_CALLS: u64 = 24;
-    // These are static, because `simulate` takes no closure that captures anything.
-    static RUNS: AtomicU64 = AtomicU64::new(0);
-    static HAS_CRASHED_BEFORE_SNAPSHOT: AtomicBool = AtomicBool::new(false);
+fn the_state_of_init_applies_from_the_first_request() {
+    simulate(plain::<ORIGINAL>, |cluster| {
+        cluster.init(ALL);
+        cluster.program = plain::<CHANGED>;
+        cluster.start(ALL);
+        assert_eq!(cluster.add(ALL, 1), ORIGINAL + 1);
+    });
+}
 
-    while RUNS.load(Relaxed) < DISK_CALLS {
-        simulate(plain::<ORIGINAL>, |cluster| {
-            cluster.start(&[1]);
-            let failing_call = RUNS.fetch_add(1, Relaxed) + 1;
-            let is_acknowledged = add_one_and_lose_power(cluster, failing_call);
-
-            // Without a snapshot, the wrong build replays the log on its own initial state.
-            if is_acknowledged {
-                let lacks_snapshot = read_sum_with_wrong_build(cluster) == CHANGED + 1;
-                HAS_CRASHED_BEFORE_SNAPSHOT.fetch_or(lacks_snapshot, Relaxed);
-            }
-            assert_right_build_recovers(cluster, is_acknowledged);
-        });
+#[test]
+fn servers_with_different_initial_states_form_no_cluster() {
+    fn check(cluster: &mut Cluster, other: Program) {
+        const BOTH: &[u8] = &[1, 2];
+        capture_warnings("initial state");
+        for (id, program) in [(1, plain::<ORIGINAL> as Program), (2, other)] {
+            cluster.program = program;
+            assert_eq!(cluster.try_init(id, BOTH).code, 0);
+            cluster.serve(id, &format!("--cluster {}", member_list(BOTH)));
+        }
+        assert_eq!(cluster.try_run("call", BOTH, r#"--seconds 12 [1,""]"#).code, EXIT_FAILED);
+        assert_warned("have different initial states");
     }
-    assert!(
-        HAS_CRASHED_BEFORE_SNAPSHOT.load(Relaxed),
-        "no crash came between the reply and the snapshot"
-    );
+    simulate(plain::<ORIGINAL>, |cluster| check(cluster, plain::<CHANGED>));
+    simulate(plain::<ORIGINAL>, |cluster| check(cluster, timed::<ORIGINAL>));
 }
 
-/// Adds 1 on server 1, whose power fails just before the disk call with the number `failing_call`.
-/// Returns whether the client got its reply.
-fn add_one_and_lose_power(cluster: &mut Cluster, failing_call: u64) -> bool {
-    // Delay every step of the snapshot, so that the reply can come first.
-    sim::set_stalls(Some(Stalls::new("own_snapshots", 1, Duration::from_millis(40))));
-    cluster.directories[&1].plan(failing_call, CallFault::CrashBefore);
-    let exit = cluster.try_run("call", &[1], r#"--seconds 1 [1,""]"#);
-
-    labrt::sleep(SNAPSHOT_TIME);
-    cluster.kill(1);
-    cluster.directories.insert(1, cluster.directories[&1].after_power_cut());
-    exit.code == 0
-}
-
-/// Runs server 1 with the [`CHANGED`] initial state for a while, and returns the sum that it has.
-fn read_sum_with_wrong_build(cluster: &mut Cluster) -> u64 {
-    cluster.program = plain::<CHANGED>;
-    cluster.start(&[1]);
-    let sum = cluster.add(&[1], 0);
-    labrt::sleep(SNAPSHOT_TIME);
-    cluster.kill(1);
-    sum
-}
-
-/// Checks that the original build gets the right sum, and that a snapshot makes it permanent. The
-/// request may be lost only if it was not acknowledged.
-fn assert_right_build_recovers(cluster: &mut Cluster, is_acknowledged: bool) {
-    cluster.program = plain::<ORIGINAL>;
-    cluster.start(&[1]);
-    cluster.run("snapshot", &[1], "");
-    let sum = cluster.add(&[1], 0);
-    assert!(sum == ORIGINAL + 1 || (sum == ORIGINAL && !is_acknowledged), "the sum is {sum}");
-
-    cluster.program = plain::<CHANGED>;
-    assert_sums(cluster, &[1], sum);
+#[test]
+fn init_refuses_another_state_than_that_of_the_running_cluster() {
+    simulate(plain::<ORIGINAL>, |cluster| {
+        cluster.start(ALL);
+        cluster.add(ALL, 1);
+        cluster.lose_disk(3);
+        cluster.program = plain::<CHANGED>;
+        assert_failed(&cluster.try_init(3, ALL), EXIT_MISCONFIGURED, "another initial state");
+    });
 }

@@ -4,13 +4,14 @@
 //! `cluster.start` waits until its servers are ready.
 //! A restore adds [`RESTORE_BONUS`] to that sum, so a test can see how often the state was changed.
 
+use daemon::App;
 use daemon::Exit;
 use labrt::Node;
 use labrt::files::{Folder as _, SimFolder};
 
 use super::fixture::{
-    ALL, Cluster, EXIT_MISCONFIGURED, PLAIN, RESTORE_BONUS, SMALL_LOG_FILES, TIMED, TIMED_AS_PLAIN,
-    TINY_LOG, assert_failed, member_list, simulate,
+    ALL, Cluster, EXIT_MISCONFIGURED, PLAIN, PlainSum, Program, RESTORE_BONUS, SMALL_LOG_FILES,
+    TIMED, TINY_LOG, arguments, assert_failed, member_list, simulate,
 };
 
 /// A server with a damaged log is told to move its directory aside, which is no help for a backup.
@@ -124,10 +125,11 @@ fn a_restore_changes_the_state_once() {
 /// One of the programs replays the log in a restore, and the other only copies it.
 #[test]
 fn an_incomplete_copy_is_not_restored() {
-    for program in [PLAIN, TIMED_AS_PLAIN] {
+    // `PLAIN` replays the log at a restore, and this build copies it.
+    let copying: Program =
+        |line, process| App::plain(PlainSum::default()).run(arguments(line), process);
+    for program in [PLAIN, copying] {
         simulate(program, |cluster| {
-            // `TIMED_AS_PLAIN` would refuse to bootstrap, so `PLAIN` always writes the data.
-            let restoring_program = std::mem::replace(&mut cluster.program, PLAIN);
             cluster.start_with(&[1], SMALL_LOG_FILES);
             cluster.increment(&[1], 40); // about 30 fill the first log file
             cluster.stop(1);
@@ -138,7 +140,6 @@ fn an_incomplete_copy_is_not_restored() {
             let logs = copy.list().unwrap().into_iter().filter(|name| name.starts_with("log-"));
             copy.remove(&logs.max().unwrap()).unwrap();
             cluster.backup = cluster.directories[&1].after_kill();
-            cluster.program = restoring_program;
 
             assert_failed(&cluster.restore(1, &[1]), EXIT_MISCONFIGURED, "copied");
         });

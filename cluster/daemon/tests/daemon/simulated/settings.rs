@@ -3,8 +3,8 @@
 //! | situation | outcome |
 //! |---|---|
 //! | an unstored setting, in a machine with a version, hash tables or a new field | it is kept |
-//! | founders start with a wrong setting | they warn, and a restart repairs them |
-//! | an empty disk with a wrong setting joins a cluster without snapshots | a restart repairs it |
+//! | a founder gets `init` with a wrong setting | it stays out of the cluster |
+//! | an empty disk joins with a wrong setting | the saved one applies |
 //! | a later build has another setting | the saved one applies, with a warning |
 //!
 //! The service sells seats, and its setting is the capacity. Each test sells three seats, so a
@@ -25,10 +25,11 @@ use rsm::exactly_once::Service;
 use serde::Serialize;
 
 use super::fixture::{
-    ALL, Cluster, Program, arguments, assert_sums, member_list, restart, simulate, wait_until_ready,
+    ALL, Cluster, EXIT_MISCONFIGURED, Program, arguments, assert_failed, assert_sums, member_list,
+    restart, simulate, wait_until_ready,
 };
 use super::warnings::{assert_no_warning, assert_warned, capture_warnings};
-use seats::{Unsaved, first, grown, prices, seats, versioned};
+use seats::{ByHand, first, grown, prices, seats, versioned};
 
 /// `after_restore` makes the command `restore` replay the log, which must keep the settings too.
 fn run(machine: impl Service, line: &str, process: &Process) -> Exit {
@@ -45,16 +46,10 @@ const ONE_SEAT: Program = |line, process| run(seats(1), line, process);
 const THREE_UNSTORED_SEATS: Program =
     |line, process| run(first::Seats { unstored_capacity: 3, ..seats(0) }, line, process);
 
-/// Bootstraps a cluster with one program for each server, and asks it to sell three seats.
-fn bootstrap_and_sell(cluster: &mut Cluster, programs: [Program; 3]) {
+/// Bootstraps a cluster with its present program, and asks it to sell three seats.
+fn bootstrap_and_sell(cluster: &mut Cluster) {
     capture_warnings("initial state");
-    for (id, program) in (1..).zip(programs) {
-        cluster.program = program;
-        cluster.serve(id, &format!("--cluster {}", member_list(ALL)));
-    }
-    for &id in ALL {
-        wait_until_ready(id);
-    }
+    cluster.start(ALL);
     cluster.add(ALL, 3);
     labrt::sleep(Duration::from_secs(1));
 }
@@ -87,7 +82,7 @@ fn assert_sales_survive(cluster: &mut Cluster, program: Program) {
 #[test]
 fn an_unstored_setting_survives_beside_hash_tables() {
     simulate(THREE_UNSTORED_SEATS, |cluster| {
-        bootstrap_and_sell(cluster, [THREE_UNSTORED_SEATS; 3]);
+        bootstrap_and_sell(cluster);
         replace_disk(cluster, 3, THREE_UNSTORED_SEATS);
         assert_sales_survive(cluster, THREE_UNSTORED_SEATS);
     });
@@ -99,7 +94,7 @@ fn an_unstored_setting_survives_in_a_machine_with_a_version() {
         run(versioned::Seats { unstored_capacity: 3, ..Default::default() }, line, process)
     };
     simulate(VERSIONED, |cluster| {
-        bootstrap_and_sell(cluster, [VERSIONED; 3]);
+        bootstrap_and_sell(cluster);
         replace_disk(cluster, 3, VERSIONED);
         assert_sales_survive(cluster, VERSIONED);
     });
@@ -112,7 +107,7 @@ fn an_unstored_setting_survives_the_start_of_a_build_with_a_new_field() {
         run(machine, line, process)
     };
     simulate(THREE_UNSTORED_SEATS, |cluster| {
-        bootstrap_and_sell(cluster, [THREE_UNSTORED_SEATS; 3]);
+        bootstrap_and_sell(cluster);
         assert_sales_survive(cluster, GROWN);
     });
 }
@@ -125,88 +120,65 @@ fn a_new_field_with_another_value_than_its_default_is_another_setting() {
         run(machine, line, process)
     };
     simulate(THREE_SEATS, |cluster| {
-        bootstrap_and_sell(cluster, [THREE_SEATS; 3]);
+        bootstrap_and_sell(cluster);
         restart_all(cluster, WITH_FEE);
         assert_warned("The saved state applies");
     });
 }
 
-/// The wrong founder takes each place in turn, so that it is the leader in some runs.
+/// The wrong founder takes each place in turn, because the lowest id proposes the cluster.
 #[test]
-fn a_restart_repairs_founders_with_a_wrong_setting() {
-    fn check(cluster: &mut Cluster, programs: [Program; 3]) {
-        bootstrap_and_sell(cluster, programs);
-        assert_warned("has started with another initial state");
+fn a_founder_with_a_wrong_setting_exits_with_advice_that_works() {
+    fn check(cluster: &mut Cluster, wrong: u8) {
+        capture_warnings("passes another initial state");
+        let program_of = |id| if id == wrong { ONE_SEAT } else { THREE_SEATS };
+        for &id in ALL {
+            cluster.program = program_of(id);
+            assert_eq!(cluster.try_init(id, ALL).code, 0);
+        }
+        for &id in ALL {
+            cluster.program = program_of(id);
+            cluster.serve(id, &format!("--cluster {}", member_list(ALL)));
+        }
+        assert_failed(&cluster.wait_for_exit(wrong), EXIT_MISCONFIGURED, "another initial state");
+        assert_eq!(cluster.add(ALL, 3), 3);
+
+        cluster.directories.remove(&wrong);
+        cluster.program = THREE_SEATS;
+        cluster.serve(wrong, &format!("--cluster {}", member_list(ALL)));
+        wait_until_ready(wrong);
         assert_sales_survive(cluster, THREE_SEATS);
     }
-    simulate(THREE_SEATS, |cluster| check(cluster, [ONE_SEAT, THREE_SEATS, THREE_SEATS]));
-    simulate(THREE_SEATS, |cluster| check(cluster, [THREE_SEATS, ONE_SEAT, THREE_SEATS]));
-    simulate(THREE_SEATS, |cluster| check(cluster, [THREE_SEATS, THREE_SEATS, ONE_SEAT]));
-    simulate(THREE_SEATS, |cluster| check(cluster, [ONE_SEAT, ONE_SEAT, THREE_SEATS]));
+    simulate(THREE_SEATS, |cluster| check(cluster, 1));
+    simulate(THREE_SEATS, |cluster| check(cluster, 2));
+    simulate(THREE_SEATS, |cluster| check(cluster, 3));
 }
 
-/// The founders have disagreed, so none of them has saved its state.
+/// A snapshot without stored values is compared by its bytes.
 #[test]
-fn the_advice_to_founders_that_differ_protects_them_from_a_later_build() {
-    simulate(THREE_SEATS, |cluster| {
-        bootstrap_and_sell(cluster, [THREE_SEATS, THREE_SEATS, ONE_SEAT]);
-        assert_warned("and then run the command `snapshot`");
+fn a_hand_written_snapshot_is_saved_and_compared_too() {
+    fn by_hand<const CAPACITY: u64>(line: &str, process: &Process) -> Exit {
+        run(ByHand(first::Seats { capacity: CAPACITY, ..Default::default() }), line, process)
+    }
+    simulate(by_hand::<3>, |cluster| {
+        bootstrap_and_sell(cluster);
+        cluster.lose_disk(3);
+        cluster.program = by_hand::<1>;
+        assert_failed(&cluster.try_init(3, ALL), EXIT_MISCONFIGURED, "another initial state");
 
-        cluster.program = THREE_SEATS;
-        restart(cluster, 3, ALL);
-        cluster.run("snapshot", ALL, "");
-        assert_sales_survive(cluster, ONE_SEAT);
-    });
-}
-
-#[test]
-fn a_restart_repairs_empty_disks_that_joined_an_older_log_with_a_wrong_setting() {
-    const UNSAVED: Program = |line, process| run(Unsaved(seats(3)), line, process);
-    simulate(UNSAVED, |cluster| {
-        bootstrap_and_sell(cluster, [UNSAVED; 3]);
-        replace_disk(cluster, 3, ONE_SEAT);
-        assert_sales_survive(cluster, THREE_SEATS);
-    });
-
-    // Servers of this release notice the difference. In the end, all have the same wrong setting.
-    simulate(UNSAVED, |cluster| {
-        bootstrap_and_sell(cluster, [UNSAVED; 3]);
-        restart_all(cluster, THREE_SEATS);
-        for &id in ALL {
-            replace_disk(cluster, id, ONE_SEAT);
-        }
-        assert_warned("has started with another initial state");
-        assert_sales_survive(cluster, THREE_SEATS);
+        cluster.serve(3, &format!("--cluster {}", member_list(ALL)));
+        wait_until_ready(3);
+        assert_sums(cluster, ALL, 3);
     });
 }
 
 #[test]
 fn a_later_build_with_another_setting_keeps_the_writes_and_warns() {
     simulate(THREE_SEATS, |cluster| {
-        bootstrap_and_sell(cluster, [THREE_SEATS; 3]);
+        bootstrap_and_sell(cluster);
         restart_all(cluster, ONE_SEAT);
         assert_sums(cluster, ALL, 3);
         assert_warned("The saved state applies");
-    });
-}
-
-/// Release 0.1.11 saved the initial state without asking the other members.
-#[test]
-fn a_founder_that_has_saved_a_wrong_setting_names_a_remedy_that_works() {
-    const SAVES_ONE_SEAT: Program = |line, process| {
-        let app = App::plain(seats(1)).extend(|server| {
-            server.rsm().save_initial_state();
-            Vec::new()
-        });
-        app.run(arguments(line), process)
-    };
-    simulate(THREE_SEATS, |cluster| {
-        bootstrap_and_sell(cluster, [THREE_SEATS, THREE_SEATS, SAVES_ONE_SEAT]);
-        restart_all(cluster, THREE_SEATS);
-        assert_warned("replace its disk");
-
-        replace_disk(cluster, 3, THREE_SEATS);
-        assert_sales_survive(cluster, THREE_SEATS);
     });
 }
 

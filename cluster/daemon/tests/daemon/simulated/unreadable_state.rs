@@ -1,8 +1,8 @@
 //! A service whose state cannot be restored from a snapshot must keep working from its log.
 //!
-//! The framework normally saves a snapshot as soon as a cluster begins. For the machines in this
-//! file, replacing the log by a snapshot would lose data. `cluster.add(ids, n)` sends the request
-//! `n` through these servers, and `assert_sums` sends one more to a copy of each server's data.
+//! The command `init` saves a snapshot before a cluster begins. For the machine in this file,
+//! restoring that snapshot would lose data. `cluster.add(ids, n)` sends the request `n` through
+//! these servers, and `assert_sums` sends one more to a copy of each server's data.
 
 use daemon::App;
 use rsm::exactly_once::Service;
@@ -39,19 +39,6 @@ enum Shape {
 /// The initial state.
 const STEPPER: Stepper = Stepper(0, STEP, String::new(), Shape::Readable);
 
-/// A [`Stepper`] whose author has not implemented snapshots, because it has never needed one.
-struct Unfinished(Stepper);
-
-impl rsm::Snapshot for Unfinished {
-    fn snapshot(&self) -> Vec<u8> {
-        unimplemented!()
-    }
-
-    fn restore(&mut self, _: &[u8]) -> Result<(), rsm::RestoreError> {
-        unimplemented!()
-    }
-}
-
 impl StateMachine for Stepper {
     type Request = (u64, String);
     type Reply = u64;
@@ -72,41 +59,23 @@ impl StateMachine for Stepper {
     }
 }
 
-impl StateMachine for Unfinished {
-    type Request = (u64, String);
-    type Reply = u64;
-
-    fn do_op(&mut self, request: (u64, String)) -> u64 {
-        self.0.do_op(request)
-    }
-}
-
 impl Service for Stepper {
     const NAME: &'static str = "Sum";
 }
 
-impl Service for Unfinished {
-    const NAME: &'static str = "Sum";
-}
-
-/// Such programs work until their log is full, which that of a small service never is.
+/// Such a program works until its log is full, which that of a small service never is.
 #[test]
 fn a_state_that_no_snapshot_restores_is_still_rebuilt_from_the_log() {
-    let programs: [Program; 2] = [
-        |line, process| App::plain(STEPPER).run(arguments(line), process),
-        |line, process| App::plain(Unfinished(STEPPER)).run(arguments(line), process),
-    ];
-    for program in programs {
-        simulate(program, |cluster| {
-            cluster.start(ALL);
-            assert_eq!(cluster.add(ALL, 0), STEP);
-            cluster.replace(3, 4, &[1, 2]);
-            restart(cluster, 1, ALL);
-            restart(cluster, 2, ALL);
-            assert_eq!(cluster.add(&[1, 2, 4], 0), 2 * STEP);
-            assert_sums(cluster, &[1, 2, 4], 3 * STEP);
-        });
-    }
+    let program: Program = |line, process| App::plain(STEPPER).run(arguments(line), process);
+    simulate(program, |cluster| {
+        cluster.start(ALL);
+        assert_eq!(cluster.add(ALL, 0), STEP);
+        cluster.replace(3, 4, &[1, 2]);
+        restart(cluster, 1, ALL);
+        restart(cluster, 2, ALL);
+        assert_eq!(cluster.add(&[1, 2, 4], 0), 2 * STEP);
+        assert_sums(cluster, &[1, 2, 4], 3 * STEP);
+    });
 }
 
 /// A server reads only the first snapshot of a large state back to check it. The early snapshot of

@@ -7,13 +7,15 @@
 mod builds;
 mod steps;
 
+use std::sync::Arc;
+
 use daemon::{App, Exit, Process};
 use labrt::files::SimFolder;
+use raft::offline::begin_group;
 use rsm::exactly_once::Service;
 
 use super::fixture::{
-    ALL, Cluster, EXIT_FAILED, Program, arguments, assert_failed, member_list, restart, simulate,
-    simulate_once,
+    ALL, Cluster, EXIT_FAILED, Program, arguments, assert_failed, restart, simulate, simulate_once,
 };
 use super::warnings::{assert_no_warning, assert_warned, capture_warnings};
 use steps::{
@@ -192,15 +194,18 @@ fn a_new_initial_state_can_change_results_without_a_snapshot() {
     });
 }
 
-/// Starts a cluster with a balance of 100. Server 3 begins with a wrong state and is corrected.
+/// Starts a cluster with a balance of 100 and no snapshot, as those from before `init` may be.
 fn start_without_saved_initial_state(cluster: &mut Cluster) {
-    let options = format!("--cluster {}", member_list(ALL));
-    cluster.serve_all(&[1, 2], &options);
-    cluster.program = WITH_OPENING_BALANCE;
-    start_again(cluster, 3);
+    for &id in ALL {
+        let directory = SimFolder::new();
+        let disk = wal::open_on(Arc::new(directory.clone()), wal::Options::default()).unwrap();
+        begin_group(&disk).unwrap();
+        drop(disk);
+        cluster.directories.insert(id, directory.after_kill());
+    }
+    cluster.start(ALL);
     deposit_100(cluster);
 
-    cluster.program = FIRST;
     restart_all(cluster);
     assert_eq!(call(cluster, READ_BALANCE), 100);
 }

@@ -21,7 +21,7 @@ use raft::rpc::{AppendEntries, RequestVote};
 use crate::strace::{Action, Call, Trace};
 use rpcs::Rpc;
 use syncs::assert_synced_next;
-use traced::TracedServers;
+use traced::{TracedServers, copy_after_init};
 
 const FIRST_LOG: &str = "log-0000000000000001";
 
@@ -102,15 +102,21 @@ fn check_accepted_entries(trace: &Trace) -> usize {
 }
 
 /// What a server would certainly still have if the power failed as `call` begins. It must have
-/// started empty, and have written only one log file.
+/// started right after `init`, and have written only one log file.
 fn disk_after_power_cut(trace: &Trace, call: &Call) -> Persister {
     let syncs = trace.select(Action::Sync, FIRST_LOG);
     let last_sync = syncs.iter().rfind(|sync| sync.returned < call.began).expect("a synced log");
     let writes = trace.select(Action::Write, FIRST_LOG);
-    let synced = writes.iter().filter(|write| write.returned < last_sync.began);
-    let log: Vec<u8> = synced.flat_map(|write| write.data.clone()).collect();
+    // A starting server first repeats the last write that it finds. All later ones append.
+    let synced = writes.iter().skip(1).filter(|write| write.returned < last_sync.began);
 
     let folder = rig::Folder::new("kvd-power-cut");
+    for file in fs::read_dir(copy_after_init(last_sync.path.parent().unwrap())).unwrap() {
+        let file = file.unwrap();
+        fs::copy(file.path(), folder.join(file.file_name())).unwrap();
+    }
+    let mut log = fs::read(folder.join(FIRST_LOG)).unwrap();
+    log.extend(synced.flat_map(|write| write.data.clone()));
     fs::write(folder.join(FIRST_LOG), log).unwrap();
     wal::read(&*folder).unwrap()
 }
@@ -169,7 +175,7 @@ fn a_snapshot_durably_replaces_a_damaged_log() {
 
     assert_written_atomically(&trace, "snapshot-");
     assert_written_atomically(&trace, "identity.json");
-    assert!(trace.select(Action::Create, "log-").len() > 1);
+    assert!(!trace.select(Action::Create, "log-").is_empty());
     assert_synced_next(&trace, trace.select(Action::Remove, FIRST_LOG)[0], &servers.path("1"));
 }
 

@@ -3,7 +3,7 @@
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::syncs::assert_all_synced;
@@ -89,12 +89,24 @@ impl TracedServers {
 
 fn spawn(rig: &rig::Servers, id: usize, count: usize) {
     let name = id.to_string();
+    let data = volume(rig).join(&name);
     let mut kvd = strace::command(KVD, &trace_file(rig, &name));
-    kvd.args(["--id", &name, "--cluster", &rig.members(1..=count)]);
-    rig.spawn(id, kvd.arg("--data").arg(volume(rig).join(name)));
+    kvd.args(["--id", &name, "--cluster", &rig.members(1..=count), "--data"]).arg(&data);
+
+    if rig.is_new(id) {
+        rig::init(&kvd);
+        assert_all_synced(&Trace::read(&trace_file(rig, &name)), &volume(rig));
+        rig::succeeds(Command::new("cp").arg("-R").arg(&data).arg(copy_after_init(&data)));
+    }
+    rig.spawn(id, &mut kvd);
 }
 
-/// The directory for data and backups, which the first server has to create.
+/// Where a data directory is kept as `init` has left it.
+pub fn copy_after_init(data: &Path) -> PathBuf {
+    data.with_extension("init")
+}
+
+/// The directory for data and backups, which the first `init` has to create.
 fn volume(rig: &rig::Servers) -> PathBuf {
     rig.folder.canonicalize().unwrap().join("volume")
 }

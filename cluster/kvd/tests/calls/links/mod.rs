@@ -141,12 +141,21 @@ impl Site {
 
         let members = [1, 2, 3].map(|id| site.member(id)).join(",");
         for id in 1..=3 {
+            let options = format!("--id {id} --data {id} --cluster {members}");
+            rig::succeeds(&mut site.command(&format!("{} {options}", site.init_command())));
+        }
+        for id in 1..=3 {
             site.serve(id, &format!("--cluster {members} --metrics {}", site.metrics_address(id)));
         }
         for id in 1..=3 {
             rig::wait_until_ready(site.metrics_address(id), TIMEOUT);
         }
         site
+    }
+
+    /// The command `init` of the program whose servers run here.
+    fn init_command(&self) -> String {
+        format!("{} init", self.serve_command.trim_end_matches(" serve"))
     }
 
     /// A command line, with the option for TLS if it is on.

@@ -84,8 +84,9 @@ fn start_backups(cluster: &Cluster, server: usize) -> Writers<Vec<PathBuf>> {
     let stem = cluster.file("backup");
     Writers::start(1, move |_, stop| {
         let files = (0..).map(|number| stem.with_extension(number.to_string()));
-        let is_taken =
-            |file: &PathBuf| !stop.is_set() && kvd::backup::fetch(options.clone(), file).is_ok();
+        let is_taken = |file: &PathBuf| {
+            !stop.is_set() && kvd::backup::fetch(options.clone(), file, &|_| ()).is_ok()
+        };
         files.take_while(is_taken).collect()
     })
 }
@@ -107,7 +108,7 @@ fn entry_in(store: &Store, key: &str) -> Option<Entry> {
 fn stored_state(cluster: &Cluster) -> Store {
     let file = cluster.file("stored");
     wait_until("a backup of the other servers", || {
-        kvd::backup::fetch(options_for(cluster, cluster.wait_for_leader()), &file).is_ok()
+        kvd::backup::fetch(options_for(cluster, cluster.wait_for_leader()), &file, &|_| ()).is_ok()
     });
     read_backup(&file)
 }

@@ -10,7 +10,7 @@ mod etcd;
 mod under_load;
 
 use std::fs::File;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command};
 
@@ -198,28 +198,6 @@ fn a_server_is_replaced_by_two_concurrent_commands() {
     assert_eq!(second.wait_for_exit_code(), Some(EXIT_REFUSED));
     let text = second.messages();
     assert!(text.contains("server 5 is still a learner: promote or"), "{text}");
-}
-
-/// A server of an older build would not understand the entry with the members.
-#[test]
-fn a_membership_change_reports_an_older_build() {
-    let servers = Servers::start();
-    // Before the first write, an older build would have to lead.
-    put_marker(&servers);
-
-    // Replace a follower by a stand-in that knows none of Raft's RPCs, and thus none for members.
-    let old = servers.wait_for_follower();
-    servers.kill(old);
-    let members = (1..=3).map(|id| (id as u32, servers.addresses[id].to_string())).collect();
-    let endpoint = wire::Endpoint::start(wire::Options::new("kvd", old as u32, members)).unwrap();
-    endpoint.serve(labrpc::Server::new().add(labrpc::Service::new("Raft")));
-    endpoint.listen(TcpListener::bind(servers.addresses[old]).unwrap()).unwrap();
-
-    let refused = servers.wait_for("a refusal that names the build", || {
-        let text = servers.member_error(&["add", &servers.member_entry(4)]);
-        text.contains("older build").then_some(text)
-    });
-    assert!(refused.contains(&format!("server {old} runs an older build")), "{refused}");
 }
 
 // ---- Restarts and restores after a change ----

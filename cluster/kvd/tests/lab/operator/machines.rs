@@ -103,7 +103,7 @@ pub struct Machine {
 
     /// The servers in `--join` if it `joins`, otherwise those in `--cluster`.
     pub listed: Addresses,
-    /// Whether the server has `--join` in place of `--cluster`, and so never bootstraps a cluster.
+    /// Whether the server has `--join` in place of `--cluster`.
     pub joins: bool,
     /// Whether `--listen` names the machine's own address, as in a container.
     pub listens: bool,
@@ -216,9 +216,8 @@ impl Machine {
     }
 
     /// Starts the server on `node`.
-    pub fn start(&mut self, node: Node, net: &SimNet, program: Program, waits_for_all: bool) {
-        let wait = if waits_for_all { "--wait-for-all" } else { "" };
-        let options = format!("{} --metrics {} {wait}", self.options(), self.metrics());
+    pub fn start(&mut self, node: Node, net: &SimNet, program: Program) {
+        let options = format!("{} --metrics {}", self.options(), self.metrics());
         log::info!(target: "operator", "starts {}: {options}", self.name);
         events::emit(|| Event::Started { node: self.name.clone() });
 

@@ -118,6 +118,11 @@ impl Program {
         kvd::backup::fetch_bytes(self.client_options(servers))
     }
 
+    /// The command `init`, with the options of a server.
+    pub fn init(self, options: &str) -> Exit {
+        self.run(&format!("init {options}"), &Process::default())
+    }
+
     /// The command `restore`, with the options of a server.
     pub fn restore(self, backup: &Path, options: &str) -> Exit {
         self.run(&format!("restore {} {options}", backup.display()), &Process::default())

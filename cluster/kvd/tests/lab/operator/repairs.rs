@@ -58,7 +58,8 @@ impl World {
             Advice::Refill(id) => self.discard_wrong_directory(id),
             Advice::MakeRoom(ids) => self.free_disk_space(&ids),
             Advice::Choose(..) => self.undo_mistake(),
-            Advice::Wait | Advice::Retire => {}
+            Advice::MountVolumes if self.has_directory_aside() => self.undo_mistake(),
+            Advice::MountVolumes | Advice::Wait | Advice::Retire => {}
             other => panic!("the operator does not know the advice {other:?}"),
         }
     }
@@ -126,10 +127,15 @@ impl World {
         if has_lost_majority { survivors.first().copied() } else { None }
     }
 
+    /// Whether a mistake has put a wrong directory in the place of a member's own.
+    fn has_directory_aside(&self) -> bool {
+        self.members().iter().any(|index| self.machines[*index].aside.is_some())
+    }
+
     /// Reacts to a lost majority: brings back the directories that were only set aside, or else
     /// restores the cluster from a survivor.
     fn undo_or_restore(&mut self, adviser: &str) {
-        if self.members().iter().any(|index| self.machines[*index].aside.is_some()) {
+        if self.has_directory_aside() {
             return self.undo_mistake();
         }
         match self.survivor_of_lost_majority() {

@@ -11,7 +11,7 @@ use crate::identity::disk::DiskSummary;
 use crate::identity::epoch::Epoch;
 use crate::identity::roster::Roster;
 use crate::identity::rules::{Caller, Decision, Handshake};
-use crate::identity::stored::{Founders, Stored};
+use crate::identity::stored::{Founders, Origin, Stored};
 use crate::membership::peer::{Peer, Role, present};
 
 /// Stands for a sequence of committed entries.
@@ -24,8 +24,9 @@ pub(super) const OWN_HISTORY: HistoryId = 1;
 pub(super) const FOREIGN_HISTORY: HistoryId = 2;
 pub(super) const BACKUP_HISTORY: HistoryId = 3;
 
-/// The digest of the only backup in the model.
-pub(super) const BACKUP_DIGEST: u64 = 7;
+/// The only backup and the only initial state in the model.
+pub(super) const BACKUP: Origin = Origin::Backup(7);
+pub(super) const INITIAL_STATE: Origin = Origin::InitialState(8);
 
 /// The model's directory ids are not random, so each kind has a range of its own. The id of a used
 /// directory is this number times its history, plus its server's id.
@@ -51,7 +52,7 @@ impl Directory {
             has_data: self.history.is_some(),
             is_blank: self.history.is_none(),
             term: 0,
-            last: 0,
+            last: self.history.filter(|history| *history != BACKUP_HISTORY).map_or(0, |_| 1),
         }
     }
 
@@ -62,10 +63,13 @@ impl Directory {
     }
 }
 
-/// An empty or restored directory. `dir_id` stands in for its random id.
-pub(super) fn new_dir(id: u32, members: &[u32], dir_id: u64, origin: Option<u64>) -> Directory {
-    let stored =
-        Stored { epoch: Epoch::of_dir(dir_id), ..Stored::new("test", id, members, origin) };
+/// An empty or filled directory. `dir_id` stands in for its random id.
+pub(super) fn new_dir(id: u32, members: &[u32], dir_id: u64, origin: Option<Origin>) -> Directory {
+    let stored = Stored {
+        epoch: Epoch::of_dir(dir_id),
+        restored: origin.map(|_| (0, 0)),
+        ..Stored::new("test", id, members, origin)
+    };
     Directory { stored, history: origin.map(|_| BACKUP_HISTORY) }
 }
 
@@ -110,10 +114,6 @@ pub(super) struct Machine {
     pub(super) pending: BTreeMap<u32, Handshake>,
     /// The directories with which this server proposes to bootstrap a cluster.
     pub(super) offer: Founders,
-    /// The other servers have had enough time to call since the start.
-    pub(super) has_waited: bool,
-    /// The server has not been restarted since it got its directory.
-    pub(super) is_first_start: bool,
     /// The peers whose latest handshake this server has accepted.
     pub(super) admitted: BTreeSet<u32>,
     /// The server has exited, and waits for the operator.
@@ -140,8 +140,6 @@ impl Machine {
             original_dir,
             pending: BTreeMap::new(),
             offer: Founders::new(),
-            has_waited: false,
-            is_first_start: true,
             admitted: BTreeSet::new(),
             has_exited: false,
             must_recover: false,
@@ -168,8 +166,6 @@ impl Machine {
         }
         if !self.dir.stored.is_new {
             self.pending.retain(|_, handshake| !handshake.stored.is_new);
-            self.has_waited = false;
-            self.is_first_start = false;
         }
     }
 }

@@ -12,12 +12,12 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::rc::Rc;
 
 use super::machine::{
-    BACKUP_DIGEST, BACKUP_HISTORY, DIR_IDS_PER_FAULT, Directory, FOREIGN_HISTORY, HistoryId,
-    Machine, OWN_HISTORY, exit_advice, new_dir, roster, used_dir,
+    BACKUP, BACKUP_HISTORY, DIR_IDS_PER_FAULT, Directory, FOREIGN_HISTORY, HistoryId, Machine,
+    OWN_HISTORY, exit_advice, new_dir, roster, used_dir,
 };
 use crate::advice::Advice;
-use crate::config::Founding;
 use crate::identity::rules::{Caller, Handshake, Situation, decide, majority};
+use crate::identity::stored::Origin;
 
 /// No scenario has a server with a higher id.
 const MAX_ID: u32 = 4;
@@ -27,8 +27,8 @@ const MAX_ID: u32 = 4;
 pub(super) enum Step {
     /// The first server calls the second one.
     Connect(u32, u32),
-    /// A new server has waited long enough for the others to call.
-    Wait(u32),
+    /// A new server applies the rules without a call.
+    Timer(u32),
     /// This server commits as the leader, if a majority is connected to it.
     Commit(u32),
     /// A handshake whose answer is lost.
@@ -64,7 +64,6 @@ struct SharedMachine {
 #[derive(Clone)]
 pub(super) struct World {
     machines: BTreeMap<u32, SharedMachine>,
-    founding: Founding,
     /// The members of the operator's cluster.
     pub(super) members: Vec<u32>,
     /// The number of the latest history.
@@ -86,7 +85,6 @@ impl World {
     pub(super) fn new(members: &[u32], dirs: Vec<(&[u32], Directory)>) -> World {
         let mut world = World {
             machines: BTreeMap::new(),
-            founding: Founding::Majority,
             members: members.to_vec(),
             last_history: BACKUP_HISTORY,
             faults: 0,
@@ -96,11 +94,6 @@ impl World {
             world.put_machine(Machine::start(configured_ids.to_vec(), dir, None));
         }
         world
-    }
-
-    /// The same state, with `--wait-for-all` in the options of every server.
-    pub(super) fn waiting_for_all(self) -> World {
-        World { founding: Founding::All, ..self }
     }
 
     pub(super) fn machine(&self, id: u32) -> &Machine {
@@ -146,7 +139,7 @@ impl World {
             if world.faults < max_faults {
                 steps.extend(world.fault_steps(faults));
             }
-            for step in steps.into_iter().chain(world.wait_steps()) {
+            for step in steps.into_iter().chain(world.timer_steps()) {
                 let mut next = world.clone();
                 next.take_step(step);
                 if seen.insert(next.fingerprint()) {
@@ -164,7 +157,7 @@ impl World {
         hash((machines, self.faults))
     }
 
-    /// The possible next steps, except for faults and waits.
+    /// The possible next steps, except for faults and timers.
     pub(super) fn regular_steps(&self) -> Vec<Step> {
         let mut steps = Vec::new();
         for id in self.ids().into_iter().filter(|id| !self.machine(*id).has_exited) {
@@ -193,9 +186,9 @@ impl World {
     }
 
     /// A timeout for each running server that is new.
-    fn wait_steps(&self) -> Vec<Step> {
+    fn timer_steps(&self) -> Vec<Step> {
         let waits = |id: &u32| self.machine(*id).dir.stored.is_new && !self.machine(*id).has_exited;
-        self.ids().into_iter().filter(waits).map(Step::Wait).collect()
+        self.ids().into_iter().filter(waits).map(Step::Timer).collect()
     }
 
     /// Whether both servers run, and the first one counts the second as a member.
@@ -217,10 +210,7 @@ impl World {
                 let answer = self.apply_rules(to, Trigger::Call(&self.handshake(from, None)));
                 self.apply_rules(from, Trigger::Answer(&answer));
             }
-            Step::Wait(id) => {
-                self.update_machine(id, |machine| machine.has_waited = true);
-                self.apply_rules(id, Trigger::Timer);
-            }
+            Step::Timer(id) => drop(self.apply_rules(id, Trigger::Timer)),
             Step::Commit(id) => self.commit(id),
             Step::LoseAnswer(from, to) => {
                 self.apply_rules(to, Trigger::Call(&self.handshake(from, None)));
@@ -234,7 +224,7 @@ impl World {
                 self.restart_as_fault(id, Some(dir));
             }
             Step::Restore(id) => {
-                let mut dir = self.next_dir(id, Some(BACKUP_DIGEST));
+                let mut dir = self.next_dir(id, Some(BACKUP));
                 dir.stored.roster = Some(roster(MAX_ID, &self.machine(id).configured_ids));
                 self.restart_as_fault(id, Some(dir));
             }
@@ -257,10 +247,10 @@ impl World {
         let situation = Situation {
             stored,
             disk: machine.dir.disk(),
-            founding: self.founding,
+            offer: &machine.offer,
             pending: &machine.pending,
-            has_waited: machine.has_waited,
-            is_created_here: machine.is_first_start,
+            has_waited: true,
+            knows_used_cluster: machine.pending.values().any(Handshake::is_from_used_cluster),
             raft_runs: !stored.is_new || stored.members.len() > 1,
             can_start_over: true,
         };
@@ -285,7 +275,7 @@ impl World {
 
     fn handshake(&self, id: u32, refusal: Option<String>) -> Handshake {
         let Machine { dir, offer, .. } = self.machine(id);
-        Handshake { refusal, ..Handshake::new(&dir.stored, dir.disk(), self.founding, offer) }
+        Handshake { refusal, ..Handshake::new(&dir.stored, dir.disk(), offer) }
     }
 
     /// Lets server `id` lead if a connected majority has its history, and copies that to the rest.
@@ -326,9 +316,8 @@ impl World {
         if dir.is_some() && current.history == Some(OWN_HISTORY) {
             original_dir = Some(current.clone());
         }
-        let is_first_start = dir.is_some();
         let machine = Machine::start(configured_ids, dir.unwrap_or(current), original_dir);
-        self.put_machine(Machine { is_first_start, ..machine });
+        self.put_machine(machine);
         self.disconnect(id);
     }
 
@@ -338,7 +327,7 @@ impl World {
     }
 
     /// A new directory for the next fault, with an id that no other directory in this run has.
-    fn next_dir(&self, id: u32, origin: Option<u64>) -> Directory {
+    fn next_dir(&self, id: u32, origin: Option<Origin>) -> Directory {
         let dir_id = DIR_IDS_PER_FAULT * u64::from(self.faults + 1) + u64::from(id);
         new_dir(id, &self.machine(id).configured_ids, dir_id, origin)
     }

@@ -56,10 +56,10 @@ build!(first, version: 0);
 build!(versioned, version: 1);
 build!(grown, version: 0, new_field: fee);
 
-/// Lists no stored values, so its servers take no first snapshot, like those of release 0.1.10.
-pub struct Unsaved(pub first::Seats);
+/// Has a hand-written snapshot that lists no stored values.
+pub struct ByHand(pub first::Seats);
 
-impl rsm::Snapshot for Unsaved {
+impl rsm::Snapshot for ByHand {
     fn snapshot(&self) -> Vec<u8> {
         self.0.snapshot()
     }
@@ -73,7 +73,7 @@ impl rsm::Snapshot for Unsaved {
     }
 }
 
-impl StateMachine for Unsaved {
+impl StateMachine for ByHand {
     type Request = (u64, String);
     type Reply = u64;
 
@@ -82,7 +82,7 @@ impl StateMachine for Unsaved {
     }
 }
 
-impl Service for Unsaved {
+impl Service for ByHand {
     const NAME: &'static str = "Sum";
 }
 

@@ -25,7 +25,7 @@ use super::world::{World, slow_down_disks};
 /// date.
 const STALE_AGE: Duration = Duration::from_secs(11);
 
-/// After this time, running servers have exchanged handshakes, and empty ones have decided whether
+/// After this time, running servers have exchanged handshakes, and new ones have decided whether
 /// to bootstrap a cluster.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(4);
 

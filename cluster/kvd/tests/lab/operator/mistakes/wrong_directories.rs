@@ -68,6 +68,7 @@ impl World {
         for &index in &trial {
             self.machines[index].correct_since = None;
         }
+        self.init_cluster(&trial);
         self.start_as_cluster(&trial);
         for &index in &trial {
             self.await_readiness(index);
@@ -193,7 +194,8 @@ impl World {
 /// Volumes that are mounted only after their servers have started.
 impl World {
     /// After a power cut, `count` servers start with empty directories, because their volumes are
-    /// mounted late. They start before the others if `late_start_first`.
+    /// mounted late. They start before the others if `late_start_first`. If too few have their
+    /// data, the operator may believe that they need `init`.
     pub(super) fn boot_with_late_volumes(
         &mut self,
         first_late: usize,
@@ -206,15 +208,12 @@ impl World {
         let early: Vec<usize> =
             members.iter().copied().filter(|index| !late.contains(index)).collect();
 
-        // The empty servers may bootstrap a second cluster unless one with data calls them first.
-        let are_undisturbed =
-            late_start_first || early.is_empty() || self.list_only_each_other(&late);
-        let may_fork = self.may_bootstrap(&late) && are_undisturbed;
         // If a majority has its data, the others recover from it, and their volumes are then stale.
         let will_recover = early.len() > members.len() / 2;
-        if may_fork && will_recover {
-            return; // only the servers would know which of the late ones have joined which cluster
-        }
+        let runs_init = !will_recover && random_bool(0.5);
+        // Empty servers never bootstrap a second cluster, nor does `init` if it reaches the first.
+        let reaches_data = !late_start_first && self.all_list_one_of(&late, &early);
+        let may_fork = runs_init && !reaches_data;
 
         for &index in &members {
             self.switch_off(index);
@@ -224,13 +223,13 @@ impl World {
         let (first, second) = if late_start_first { (&late, &early) } else { (&early, &late) };
         if will_recover {
             let volumes = late.iter().map(|&index| self.take_volume(index)).collect();
-            self.start_in_two_waves(first, second);
+            self.start_in_two_waves(first, second, &[]);
             self.mount_after_recovery(&late, volumes);
         } else {
             for &index in &late {
                 self.set_aside(index, SimFolder::new());
             }
-            self.start_in_two_waves(first, second);
+            self.start_in_two_waves(first, second, if runs_init { &late } else { &[] });
         }
     }
 
@@ -240,13 +239,18 @@ impl World {
     }
 
     /// Starts the `second` servers once the `first` have decided whether to bootstrap a cluster.
-    fn start_in_two_waves(&mut self, first: &[usize], second: &[usize]) {
-        for &index in first {
-            self.start(index);
-        }
-        // Empty servers wait longer if one of the listed servers is missing.
+    /// Those in `with_init` get the command `init` first, which may refuse them.
+    fn start_in_two_waves(&mut self, first: &[usize], second: &[usize], with_init: &[usize]) {
+        self.start_wave(first, with_init);
         self.pass_time(2 * HANDSHAKE_TIME);
-        for &index in second {
+        self.start_wave(second, with_init);
+    }
+
+    fn start_wave(&mut self, machines: &[usize], with_init: &[usize]) {
+        for &index in machines {
+            if with_init.contains(&index) {
+                self.run_init(index);
+            }
             self.start(index);
         }
     }
@@ -262,12 +266,12 @@ impl World {
         self.set_may_fork(false); // these directories belong to this cluster
     }
 
-    /// Whether one of these machines lists several servers, all of which are among them. Such
-    /// servers bootstrap a cluster without waiting for calls from others.
-    fn list_only_each_other(&self, machines: &[usize]) -> bool {
-        let is_among_them =
-            |id: &u32| self.member_with(*id).is_some_and(|index| machines.contains(&index));
-        let mut lists = machines.iter().map(|index| &self.machines[*index].listed);
-        lists.any(|listed| listed.len() > 1 && listed.keys().all(is_among_them))
+    /// Whether the options of each of the `machines` have the address of one of the `others`.
+    fn all_list_one_of(&self, machines: &[usize], others: &[usize]) -> bool {
+        let others = self.addresses_of(others);
+        machines.iter().all(|index| {
+            let listed = &self.machines[*index].listed;
+            others.iter().any(|(id, address)| listed.get(id) == Some(address))
+        })
     }
 }

@@ -19,7 +19,6 @@ impl Plan {
         let servers = one_of(&[1, 1, 2, 3, 3, 3, 3, 5]);
         let opening = Plan::generate_opening(servers);
         let later_steps = random_range(3..=6);
-        let waits_for_all = random_bool(0.5);
         let load = one_of(&[Load::None, Load::Readers, Load::ReadersAndWriters]);
         let at_first = random_bool(0.3).then(Fault::generate);
 
@@ -27,7 +26,7 @@ impl Plan {
         for _ in 0..later_steps {
             steps.push(Step::generate(Action::generate()));
         }
-        Plan { waits_for_all, load, at_first, ..Plan::with_steps(seed, servers, steps) }
+        Plan { load, at_first, ..Plan::with_steps(seed, servers, steps) }
     }
 
     /// Chooses the first actions. They usually change the members, because most past bugs appeared
@@ -63,7 +62,6 @@ impl Step {
             },
             is_rough: random_bool(0.5),
             outage: random_bool(0.25).then(|| match action {
-                // An empty server that is alone after the outage might bootstrap a second cluster.
                 Action::ReplaceDisk | Action::Mistake { .. } => Outage::WhenReady,
                 _ => one_of(&[Outage::Immediate, Outage::WhenReady]),
             }),

@@ -29,8 +29,6 @@ pub struct Plan {
     pub seed: u64,
     /// The number of servers at the beginning, at least 1.
     pub servers: u32,
-    /// Whether the servers have the option `wait-for-all`.
-    pub waits_for_all: bool,
     pub load: Load,
     /// A fault while the cluster is bootstrapped.
     pub at_first: Option<Fault>,
@@ -46,7 +44,6 @@ impl Plan {
             fails: String::new(),
             seed,
             servers,
-            waits_for_all: false,
             load: Load::ReadersAndWriters,
             at_first: None,
             steps,
@@ -306,8 +303,7 @@ impl fmt::Display for Fault {
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let option = if self.waits_for_all { " with wait-for-all" } else { "" };
-        write!(f, "{} servers{option}; clients: {:?}", self.servers, self.load)?;
+        write!(f, "{} servers; clients: {:?}", self.servers, self.load)?;
         if let Some(fault) = self.at_first {
             write!(f, "; during the bootstrap {fault}")?;
         }

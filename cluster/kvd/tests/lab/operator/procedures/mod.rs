@@ -14,7 +14,7 @@ use labrt::random_range;
 use labrt::sim::breach;
 
 use super::clients::Clients;
-use super::machines::{EXIT_REMOVED, Job, Machine};
+use super::machines::{EXIT_REMOVED, Job};
 use super::plan::{Fault, Step};
 use super::world::World;
 
@@ -23,9 +23,6 @@ pub const MAX_MEMBERS: usize = 5;
 
 /// The timeout for a command, allowing for the fault in its step.
 const COMMAND_LIMIT: Duration = Duration::from_secs(60);
-
-/// A longer fault may keep all calls from an empty server while it decides whether to bootstrap.
-const BRIEF_FAULT_MS: u64 = 1_000;
 
 /// The longest time until a removed server has exited.
 const REMOVAL_LIMIT: Duration = Duration::from_secs(20);
@@ -51,11 +48,40 @@ impl World {
             self.machines[index].is_member = true;
         }
 
+        self.init_cluster(&machines);
         self.plan_fault(fault);
         self.start_as_cluster(&machines);
         self.settle();
         self.start_clients();
         self.must_accept_write("after the bootstrap");
+    }
+
+    /// Lists these machines in `[cluster]` of each, and runs `init` on each.
+    pub fn init_cluster(&mut self, machines: &[usize]) {
+        let listed = self.addresses_of(machines);
+        for &index in machines {
+            self.machines[index].set_cluster(listed.clone());
+            let Exit { code, text, .. } = self.run_init(index);
+            if code != 0 {
+                breach("procedures work", &format!("`init` failed: {text}"));
+            }
+        }
+    }
+
+    /// Runs `init` on a machine whose server is stopped. Only what it has synced is kept.
+    pub fn run_init(&mut self, index: usize) -> Exit {
+        let program = self.program;
+        let machine = &self.machines[index];
+        let options = machine.options();
+        let job =
+            Job::start(machine.node(), &self.net, machine.host, move || program.init(&options));
+        let Some(exit) = self.wait_for(&job.result, COMMAND_LIMIT) else {
+            breach("procedures work", "`init` hangs")
+        };
+
+        let machine = &mut self.machines[index];
+        machine.dir = machine.dir.after_power_cut();
+        exit
     }
 
     /// Lists these machines in `[cluster]` of each, and starts them in any order.
@@ -139,27 +165,9 @@ impl World {
     /// "Replace a disk". In a cluster of two, the servers then advise a restore.
     pub fn replace_disk(&mut self, step: &Step) {
         let index = self.choose(step.who);
-        // If no server reaches it, an empty server that lists only itself bootstraps a second
-        // cluster.
-        let has_single_peer = self.members().len() == 2;
-        let may_isolate = |fault: Fault| fault.lasts_ms > BRIEF_FAULT_MS || has_single_peer;
-        let may_be_alone = step.meanwhile.is_some_and(may_isolate) && self.may_bootstrap(&[index]);
-        if self.members().len() > 1 && !may_be_alone {
+        if self.members().len() > 1 {
             self.empty_the_disk(index);
         }
-    }
-
-    /// Whether these servers can bootstrap a cluster if their data directories are empty and no
-    /// other server calls them.
-    pub fn may_bootstrap(&self, empty: &[usize]) -> bool {
-        // A server with `--join` never bootstraps. Any other needs a quorum of those that it lists.
-        let machines = empty.iter().map(|&index| &self.machines[index]);
-        let founders: Vec<&Machine> = machines.filter(|machine| !machine.joins).collect();
-        founders.iter().any(|Machine { listed, .. }| {
-            let present = founders.iter().filter(|other| listed.contains_key(&other.id)).count();
-            let is_majority = present > listed.len() / 2;
-            present == listed.len() || (is_majority && !self.waits_for_all)
-        })
     }
 
     /// An id that no machine has had.

@@ -45,8 +45,6 @@ pub struct World {
     pub net: SimNet,
     pub program: Program,
     pub load: Load,
-    /// Whether the servers have `--wait-for-all`, with which a majority alone does not bootstrap.
-    pub waits_for_all: bool,
 
     /// All machines that the run has had. None is ever removed, so their indices are stable.
     pub machines: Vec<Machine>,
@@ -92,7 +90,6 @@ impl World {
             net,
             program,
             load: plan.load,
-            waits_for_all: plan.waits_for_all,
             machines: Vec::new(),
             board: Arc::default(),
             clients: None,
@@ -201,7 +198,7 @@ impl World {
                 self.inspector.add_to_cluster(&node);
             }
             self.machine_of_node.push((node.id(), index));
-            self.machines[index].start(node, &self.net, self.program, self.waits_for_all);
+            self.machines[index].start(node, &self.net, self.program);
         }
     }
 
