@@ -10,6 +10,7 @@
 use wire::{Introduction as _, Verdict};
 
 use super::fixture::{Group, ID_FREE, ID_IN_USE, both_admit, connect, peers_with_port};
+use crate::identity::stored::Stored;
 use crate::membership::peer::Role;
 
 #[test]
@@ -121,4 +122,25 @@ fn a_retired_machine_does_not_count_while_its_successor_is_connected() {
     assert!(matches!(judge(3, ID_IN_USE), Verdict::Refused(_)));
     assert!(matches!(judge(2, ID_FREE), Verdict::Refused(_)), "the real server 3 is connected");
     assert!(matches!(judge(3, ID_FREE), Verdict::Unfit(_)), "now most voters are foreign");
+}
+
+/// One changed digit in what a server remembers of a peer would make that peer look stale.
+#[test]
+fn no_flipped_bit_changes_what_the_file_says() {
+    let group = Group::with_data();
+    let original = group.read_file(1);
+    let read = || Stored::read(&group.data_dir(1));
+    let expected = read().unwrap();
+
+    for position in 0..original.len() {
+        for bit in 0..u8::BITS {
+            let mut damaged = original.clone();
+            damaged[position] ^= 1 << bit;
+            group.write_file(1, &damaged);
+            match read() {
+                Ok(stored) => assert_eq!(stored, expected, "bit {bit} of byte {position}"),
+                Err(problem) => assert!(problem.to_string().contains("is damaged"), "{problem}"),
+            }
+        }
+    }
 }
