@@ -8,9 +8,8 @@
 //!   request Wire.Introduce: facts ───────────▶ judge(facts) ─┬▶ accepted: serves further requests
 //!   judge(facts) ◀──────────────────── facts ◀───────────────┘  refused: serves none
 //! ```
-//! The facts are an ordinary request, because the hello has no field for them, and a new version of
-//! the hello would lock out older builds. An older build answers the request with an error and is
-//! then served without a handshake, so a cluster can be upgraded one server at a time.
+//! The facts are an ordinary request. A server without an [`Introduction`] answers it with an
+//! error, so servers talk only if both have one, or neither has.
 //!
 //! If the facts of a server change later, it sends the same request again on its open connections.
 
@@ -47,10 +46,6 @@ pub trait Introduction: Send + Sync {
     fn has_news(&self) -> bool {
         false
     }
-
-    /// Notifies the implementation that a peer's introduction is missing, because it runs an older
-    /// build. That peer is accepted without being judged.
-    fn is_missing(&self) {}
 
     /// Called every second, on a thread that may wait for the disk. Returns whether the facts have
     /// changed, in which case they are sent to all peers again.

@@ -57,7 +57,7 @@ fn members_at(addresses: &[SocketAddr]) -> BTreeMap<u32, String> {
     (1..).zip(addresses.iter().map(SocketAddr::to_string)).collect()
 }
 
-/// Starts server `id` of a cluster at `addresses`. Without a `handshake`, it is an older build.
+/// Starts server `id` of a cluster at `addresses`. Without a `handshake`, it expects none.
 fn start_server(
     id: u32,
     addresses: &[SocketAddr],
@@ -87,14 +87,25 @@ fn start_pair(generations: [Option<Generation>; 2]) -> [Endpoint; 2] {
 }
 
 #[test]
-fn equal_servers_and_older_builds_talk() {
+fn equal_servers_talk() {
     on_sockets_and_simulated(|| {
-        for generations in [[Some(5), Some(5)], [Some(5), None], [None, Some(5)]] {
+        for generations in [[Some(5), Some(5)], [None, None]] {
             let [one, two] =
                 start_pair(generations.map(|generation| generation.map(Generation::new)));
             wait_for("an answer from server 2", || is_answered(&one, 2));
             wait_for("an answer from server 1", || is_answered(&two, 1));
         }
+    });
+}
+
+#[test]
+fn a_server_without_a_handshake_is_refused() {
+    on_sockets_and_simulated(|| {
+        let [one, two] = start_pair([Some(Generation::new(5)), None]);
+        let is_refused = |problem: &String| problem.contains("no data directory");
+        wait_for("the refusal", || one.peers()[0].problem.as_ref().is_some_and(is_refused));
+        wait_for("a connection to server 1", || two.peers()[0].connected);
+        assert!(!is_answered(&one, 2) && !is_answered(&two, 1));
     });
 }
 
