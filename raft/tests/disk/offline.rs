@@ -8,7 +8,7 @@
 
 use labrt::Persister;
 use raft::consensus::{Member, MemberKind};
-use raft::offline::{begin_era, begin_group_with, is_settled, replace_members};
+use raft::offline::{Basis, begin_era, begin_group, is_settled, replace_members};
 use raft::{Error, Options, Raft, ServerId, Tuning};
 
 use crate::support::{
@@ -34,7 +34,7 @@ fn a_log_is_settled_once_it_has_an_entry_of_the_new_era() {
 fn a_new_group_begins_with_the_given_state_and_members() {
     simulate(ANY_SEED, || {
         let disk = Persister::new();
-        begin_group_with(&disk, b"state".to_vec()).unwrap();
+        begin_group(&disk, Basis::Snapshot(b"state".to_vec())).unwrap();
         let members =
             [Member { id: ServerId::new(0), kind: MemberKind::Voter, address: "a".into() }];
         replace_members(&disk, &members).unwrap();

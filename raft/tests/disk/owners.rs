@@ -53,7 +53,7 @@ fn a_disk_of_another_server_or_group_size_is_refused() {
 fn a_disk_without_an_owner_belongs_to_the_next_server_that_writes_to_it() {
     simulate(ANY_SEED, || {
         let disk = owned_disk();
-        offline::begin_group(&disk).unwrap();
+        offline::begin_group(&disk, offline::Basis::Disk).unwrap();
         let alone = [try_start(Identity { me: 0, group_size: 1 }, &disk).unwrap()];
         try_commit(&alone).unwrap();
         alone[0].kill();

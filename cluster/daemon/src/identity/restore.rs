@@ -12,7 +12,7 @@ use std::path::Path;
 use anyhow::{Context as _, anyhow, ensure};
 use labrt::{Persister, Write};
 use raft::consensus::Member;
-use raft::offline;
+use raft::offline::{self, Basis};
 
 use super::directory::DataDir;
 use super::disk::DiskSummary;
@@ -96,11 +96,11 @@ impl Content {
         match self {
             Content::Disk(from) => {
                 let digest = copy_disk(&from, disk)?;
-                offline::begin_group(disk)?;
+                offline::begin_group(disk, Basis::Disk)?;
                 Ok(Origin::Backup(digest))
             }
             Content::State(state, origin) => {
-                offline::begin_group_with(disk, state)?;
+                offline::begin_group(disk, Basis::Snapshot(state))?;
                 Ok(origin)
             }
         }

@@ -16,9 +16,8 @@
 //! |---|---|
 //! | restart a server with other peers | [`begin_era`] |
 //! | find out whether its log has an entry from after that change | [`is_settled`] |
-//! | start a new group from copies of one disk | [`begin_group`] |
+//! | start a new group from copies of one disk, or from a snapshot | [`begin_group`] |
 //! | give that group other members than its log records | [`replace_members`] |
-//! | start a new group from a snapshot of the service | [`begin_group_with`] |
 //!
 //! A [`Persister`] that is backed by files hands out its log only once. After a function that
 //! *consumes* the log records, open the files again before you start a server from them.
@@ -62,14 +61,28 @@ pub fn begin_era(persister: &Persister) -> Result<(), Error> {
     })
 }
 
-/// Prepares the disk for bootstrapping a new group, in which every server starts from a copy of it.
+/// What all servers of a new group start from.
+#[derive(Clone, Debug)]
+pub enum Basis {
+    /// The log and the snapshot on the disk, of which every server has a copy.
+    Disk,
+    /// This snapshot of the service. The disk must be empty.
+    Snapshot(Vec<u8>),
+}
+
+/// Prepares the disk for bootstrapping a new group.
 ///
 /// # Errors
 /// As [`begin_era`].
-pub fn begin_group(persister: &Persister) -> Result<(), Error> {
-    begin_era(persister)?;
-    // The copy may come from a server that was still recovering.
-    change_header(persister, |header| header.past = Past::Member)
+pub fn begin_group(persister: &Persister, basis: Basis) -> Result<(), Error> {
+    match basis {
+        Basis::Disk => {
+            begin_era(persister)?;
+            // The copy may come from a server that was still recovering.
+            change_header(persister, |header| header.past = Past::Member)
+        }
+        Basis::Snapshot(state) => write_first_snapshot(persister, state),
+    }
 }
 
 /// Replaces the membership that the log records, for a new group. All its servers must be given the
@@ -91,12 +104,7 @@ pub fn replace_members(persister: &Persister, list: &[Member]) -> Result<(), Err
     Ok(())
 }
 
-/// Initializes an empty disk for a new group, in which every server starts from the given snapshot
-/// of the service.
-///
-/// # Errors
-/// As [`begin_era`].
-pub fn begin_group_with(persister: &Persister, state: Vec<u8>) -> Result<(), Error> {
+fn write_first_snapshot(persister: &Persister, state: Vec<u8>) -> Result<(), Error> {
     // Index 0 stands for the empty log, so the snapshot pretends to cover one entry.
     let last = LogPosition { index: Index::new(1), term: Term::new(1) };
     let checksum = checksum(&state);

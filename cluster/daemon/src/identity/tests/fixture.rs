@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 
 use labrt::{Persister, Write};
-use raft::offline::begin_group_with;
+use raft::offline::{Basis, begin_group};
 use wire::{Introduction as _, Verdict};
 
 use crate::config::{Members, Settings};
@@ -39,7 +39,7 @@ impl Group {
     /// Writes the file that `init` would write. Returns the disk, which has the initial state.
     fn init(&self, id: u32) -> Persister {
         let disk = Persister::new();
-        begin_group_with(&disk, Vec::new()).unwrap();
+        begin_group(&disk, Basis::Snapshot(Vec::new())).unwrap();
         let DiskSummary { term, last, .. } = DiskSummary::of(&disk);
         let new = Stored::new("test", id, &[1, 2, 3], Some(Origin::InitialState(1)));
         let directory = DataDir::open(&self.data_dir(id)).unwrap();
@@ -109,7 +109,7 @@ impl Group {
     pub(super) fn give_data(&self, id: u32) {
         let disk = &self.server(id).persister;
         if !has_data(disk) {
-            begin_group_with(disk, Vec::new()).unwrap();
+            begin_group(disk, Basis::Snapshot(Vec::new())).unwrap();
         }
         self.append(id);
     }

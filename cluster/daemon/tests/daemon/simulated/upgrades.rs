@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use daemon::{App, Exit, Process};
 use labrt::files::SimFolder;
-use raft::offline::begin_group;
+use raft::offline::{Basis, begin_group};
 use rsm::exactly_once::Service;
 
 use super::fixture::{
@@ -199,7 +199,7 @@ fn start_without_saved_initial_state(cluster: &mut Cluster) {
     for &id in ALL {
         let directory = SimFolder::new();
         let disk = wal::open_on(Arc::new(directory.clone()), wal::Options::default()).unwrap();
-        begin_group(&disk).unwrap();
+        begin_group(&disk, Basis::Disk).unwrap();
         drop(disk);
         cluster.directories.insert(id, directory.after_kill());
     }
