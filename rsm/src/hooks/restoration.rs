@@ -2,7 +2,7 @@
 //!
 //! Usually the snapshot simply replaces the state. That also resets the fields that are not stored,
 //! such as those with `#[serde(skip)]`, in which a service may keep the settings that its program
-//! has passed. A real server saves its [initial state](super::initial_state) as a snapshot, so even
+//! has passed. The command `init` of a real server saves the initial state as a snapshot, so even
 //! a service with a short log would lose them at its first restart. To avoid that, a machine that
 //! already has the saved initial state is left as it is.
 
@@ -72,8 +72,7 @@ impl Restoration {
             target: "rsm",
             "this program passes another initial state than the saved one. The saved state \
              applies, and fields that are not stored are reset: if requests depend on those, pass \
-             the earlier state again. If only this server began with a wrong state, replace its \
-             disk (see docs/services/stored-types.md)"
+             the earlier state again (see docs/services/stored-types.md)"
         );
         Ok(())
     }
