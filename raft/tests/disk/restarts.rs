@@ -36,7 +36,7 @@ fn every_kind_of_start_delivers_the_saved_snapshot_first() {
         Raft::start,
         |options| Raft::start_if(options, |_| Ok(())),
         |options| {
-            offline::begin_group(&options.persister)?;
+            offline::begin_group(&options.persister, offline::Basis::Disk)?;
             let directory = directory_of_voters(options.peers);
             Raft::start_changing(Options { peers: Vec::new(), ..options }, directory, |_| Ok(()))
         },

@@ -129,19 +129,15 @@ fn a_snapshot_shows_that_a_server_which_has_voted_is_a_member() {
 /// An operator can declare that a server is new. If that affected a member or a recovering server,
 /// it could help to bootstrap its group a second time.
 #[test]
-fn a_declaration_and_its_withdrawal_affect_only_a_server_without_a_past() {
+fn a_declaration_affects_only_a_server_without_a_past() {
     let mut node = empty_server().node;
     node.declare_new();
     assert_eq!(node.past(), Past::Voted);
-    node.withdraw_declaration();
-    assert_eq!(node.past(), Past::Empty);
 
     for (past, term) in [(Past::Voted, T1), (Past::Member, T1), (Past::Recovering, T0)] {
         let disk = Saved { past, term, ..Saved::default() };
         let mut node = TestServer::start(Config::new(S0, 3), disk).node;
         node.declare_new();
-        assert_eq!(node.past(), past);
-        node.withdraw_declaration();
         assert_eq!(node.past(), past);
     }
 }

@@ -26,11 +26,4 @@ impl Raft {
     pub fn tolerate_slow_disks(&self) {
         self.shared.state.lock().node.tolerate_slow_disks();
     }
-
-    /// Forgets that this server was [declared new](labrt::Persister::declare_new), unless it has
-    /// taken part in a term since. Call it once the declaration has been saved.
-    #[doc(hidden)]
-    pub fn withdraw_declaration(&self) {
-        self.shared.state.lock().node.withdraw_declaration();
-    }
 }

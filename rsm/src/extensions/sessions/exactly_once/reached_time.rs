@@ -13,10 +13,10 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use labrpc::{Refusal, Responder};
 use labrt::fine::AtomicU64;
-use raft::ReadError;
 
 use super::handlers::{Answer, Call, Hosts};
 use crate::Rsm;
+use crate::reads::ReadError;
 use crate::sessions::{RequestId, Stamp};
 
 /// A time that this server's sessions have reached. It spares most requests a look at the machine.
