@@ -12,6 +12,7 @@ use labrt::events::{Record, Sink};
 use labrt::sim::FailureKind;
 use parking_lot::Mutex;
 
+use crate::finding::nanos;
 use crate::input::InputHead;
 use crate::judgement::Judgement;
 use crate::outcome::Outcome;
@@ -75,6 +76,7 @@ fn run_and_collect_events(case: Case<'_>) -> (Outcome, Vec<Record>) {
 /// Everything that the page shows of a run, as one line.
 fn page_data(test: &TestId, outcome: &Outcome, records: Vec<Record>) -> String {
     let mut page = page_header(test, outcome);
+    page.schedule_start = outcome.run.record.lock().schedule_start.map(nanos);
     add_histories(&mut page, test, outcome);
 
     let missing_events = 0;

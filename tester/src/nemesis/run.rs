@@ -139,6 +139,7 @@ impl Nemesis {
 
         let schedule = schedule.clone();
         let begun = labrt::now();
+        runner::current().begins_schedule();
         let task = spawn_named("nemesis", move || execute(&schedule, begun, injectors));
         Nemesis { task, oracles }
     }

@@ -6,7 +6,7 @@
 
 use serde_json::{Value, json};
 
-use super::page::{NO_MODIFIER, Page, SHIFT};
+use super::page::{BLOCK, NO_MODIFIER, Page, SHIFT};
 
 /// The time of the marker on a new page.
 const MARKER_START_MS: u64 = 1500;
@@ -78,6 +78,27 @@ fn isolate_server_2(page: &mut Page) {
     let fault = &page.schedule()["faults"][1];
     assert_eq!(fault["kind"], "isolate");
     assert_eq!(fault["who"]["server"], 2);
+}
+
+#[test]
+fn the_crash_of_a_follower_leaves_the_leader_and_the_mouse_removes_it() {
+    let Some(mut page) = Page::open() else { return };
+    let leader = page.marker_server().as_u64().unwrap() as usize;
+    page.click_lane((leader + 1) % 3, 2000);
+    page.click_tool("crash");
+    let hint = page.hint();
+    assert!(hint.contains(&format!("S{leader} stays the leader")), "{hint}");
+
+    page.browser.click(&format!("{BLOCK}.querySelector('b')"));
+    assert_eq!(page.schedule()["faults"], json!([]));
+    page.assert_no_script_errors();
+}
+
+#[test]
+fn a_save_says_so_if_the_server_has_gone() {
+    let Some(mut page) = Page::open() else { return };
+    page.value("window.fetch = () => Promise.reject(new TypeError()); save()");
+    assert!(page.hint().contains("Not saved. The server does not answer"));
 }
 
 #[test]

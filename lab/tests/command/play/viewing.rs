@@ -152,9 +152,30 @@ fn broken_rules_are_shown() {
     );
     assert_eq!(page.value("rules.textContent"), "✖ 2.00 s  commit rule: early");
     assert_eq!(page.value("$('verdict').textContent"), "fail");
+    assert!(page.hint().contains("goes wrong at 2.00 s"));
 
     page.browser.click("rules.firstChild");
     assert!(page.value("$('details').textContent").to_string().contains("commit rule: early"));
+}
+
+/// A history is checked at the end of the run, long after the answer that contradicts it.
+#[test]
+fn a_wrong_answer_is_marked_where_it_arrives() {
+    let Some(mut page) = Page::open() else { return };
+
+    // A correct Raft gives no wrong answer, so mark two operations, as the checker would.
+    page.value(
+        r#"swap({
+            ...D,
+            verdict: "fail",
+            failure: [D.end, -1, "history is not linearizable"],
+            ops: D.ops.map((op, index) => (index === 9 || index === 12 ? op.with(7, 1) : op)),
+        })"#,
+    );
+    assert_holds(&mut page, "the red line is at the answer", "D.failure[0] === ops[12].ret");
+    assert_holds(&mut page, "the first view marks it", "isPlain && isWrong(ops[12])");
+    assert_holds(&mut page, "the story tells it", "$('story').innerText.includes('contradicts')");
+    page.assert_no_script_errors();
 }
 
 /// `make record` draws the picture of docs/testing/playground.md.

@@ -77,6 +77,9 @@ struct Data<'a> {
     /// The beginning of the span that is shown at first.
     #[serde(skip_serializing_if = "Option::is_none")]
     since: Option<Nanos>,
+    /// The time from which the times of the playground's schedule count.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schedule_start: Option<Nanos>,
     end: Nanos,
     /// The time at which the page opens.
     focus: Option<Nanos>,
@@ -141,6 +144,7 @@ impl<'a> Data<'a> {
             story: run.story.as_ref(),
             open: opening.lanes.iter().map(|&lane| encoder.position(lane)).collect(),
             since: opening.since,
+            schedule_start: run.schedule_start,
             end,
             focus: run.time_of_interest(),
             failure: run.failure.as_ref().map(|failure| encoder.encode_failure(failure)),

@@ -2,6 +2,9 @@
 // START has the package and the name of the test, and the scenes. A scene is a schedule (tester::nemesis::Schedule) with a
 // title and a text; the first one has neither.
 const MS = 1e6, BLOCK = 25, SHORTEST = 10; // ns in a ms; pixels; ms
+// A schedule counts its ms from the end of the test's set-up, whereas the page shows the run's ns.
+const timeOf = (ms) => (D.schedule_start ?? 0) + ms * MS;
+const msOf = (t) => Math.round((t - timeOf(0)) / MS);
 // Key, label, duration in ms, and the fault without its server.
 const TOOLS = [
   ["c", "crash", 1000, { kind: "crash" }],
@@ -20,7 +23,7 @@ let running = false, next = null; // whether the server is busy, and what to ask
 let base = null; // the run before the current drag, with which later runs are compared
 let shownFor = null; // seed and size of the run that is shown: only a run with the same ones can be compared with it
 let before = null, split = null; // the run before the last change, and the time from which on the two differ
-// Where a tool acts: at the marker, or at the mouse.
+// Where a tool acts: at the marker, or at the mouse. `at` is in ms of the schedule.
 let pinned = { server: 0, at: 1500 }, pointed = null;
 
 // ---- elements ----
@@ -31,6 +34,7 @@ document.head.append(make("style", {}, `
   #blocks::before { content: attr(data-empty); color: var(--dim); line-height: ${BLOCK}px; padding-left: 8px; }
   .block { position: absolute; height: ${BLOCK - 3}px; border-radius: 4px; background: var(--fault); border: 1px solid var(--op-edge); padding: 0 9px;
            font: 12px/${BLOCK - 5}px system-ui, sans-serif; white-space: nowrap; cursor: grab; touch-action: none; user-select: none; }
+  .block b { position: absolute; right: 11px; padding: 0 4px; background: inherit; cursor: pointer; }
   .block.placed { background: var(--write); }
   .block i { position: absolute; top: 0; bottom: 0; right: 0; width: 9px; cursor: ew-resize; border-right: 3px double var(--dim); } .block i.left { left: 0; right: auto; border: 0; }
   #marker { position: absolute; width: 22px; height: 22px; margin: -11px; border: 2px solid var(--pick); border-radius: 50%; pointer-events: none; }
@@ -48,7 +52,7 @@ const hint = make("div", { id: "hint", ariaLive: "polite" }), terms = make("div"
 const scenes = make("select", { id: "scenes", title: "scenes" }, ...START.scenes.map((scene, i) => make("option", { value: i }, scene.title ?? "free run")));
 const tools = make("div", { id: "tools", className: "row" });
 // The marker stands at the moment with which the text of the scene begins ("At 2.9 s"), or else before its last fault.
-const momentOf = (scene) => Math.round(1000 * /^At ([\d.]+) s/.exec(scene.text)?.[1]) || Math.max(1600, ...scene.faults.map((f) => f.at_ms)) - 100;
+const momentOf = (scene) => msOf(1e9 * /^At ([\d.]+) s/.exec(scene.text)?.[1]) || Math.max(1600, ...scene.faults.map((f) => f.at_ms)) - 100;
 scenes.hidden = START.scenes.length < 2;
 scenes.onchange = () => {
   const scene = START.scenes[scenes.value];
@@ -74,11 +78,12 @@ $("controls").prepend(button("back", "‹", "the seed before", () => reseed(-1))
   button("save", "save", "keep this run, for make replay or as a test (s)", save));
 isScripted = play.isOn = true;
 switchView = () => unfold(isPlain);
-restingTime = () => pinned.at * MS;
+restingTime = () => timeOf(pinned.at);
 needsLogs = () => true;
 $("help").prepend(`click a lane        chooses a server and a time for the tools
 c x p d v           crash, cut off, pause, slow disk, fast clock: there, or where the mouse is${PLACED.map(([key, label]) => `\n${key}                   ${label} at this server`).join("")}
-blocks              drag them; drag their ends. With Tab: arrows, shift+arrows, Delete
+blocks              drag them or their ends; × or a double click removes one
+                    with Tab: arrows, shift+arrows, Delete
 the ring            with Tab: arrows choose another time and server
 n                   next seed: another run with the same faults
 u, U                undo, redo
@@ -101,10 +106,13 @@ function resize(by) {
   const n = plan.servers + by, fits = (f) => named(f).every((server) => server < n);
   if (n >= 1 && n <= 9) change((p) => { p.servers = n; p.faults = p.faults.filter(fits); p.placed = p.placed?.filter(fits); });
 }
+const NO_SERVER = "The server does not answer. Start it again, and reload this page.";
 const post = (path) => fetch(path, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(plan) });
 async function save() {
-  const answer = await post("/save");
-  hint.textContent = answer.ok ? `Saved. To repeat this run: ${await answer.json()}` : await answer.text();
+  try {
+    const answer = await post("/save");
+    hint.textContent = answer.ok ? `Saved. To repeat this run: ${await answer.json()}` : await answer.text();
+  } catch { hint.textContent = `Not saved. ${NO_SERVER}`; }
 }
 // Sends one request at a time. Changes made in the meantime are sent together once it has returned.
 async function ask(path) {
@@ -115,7 +123,7 @@ async function ask(path) {
   try {
     const answer = await post(path);
     if (answer.ok) { swap(await answer.json()); took.textContent = `${Math.round(performance.now() - began)} ms`; } else { hint.textContent = await answer.text(); took.textContent = ""; }
-  } catch { hint.textContent = "The server does not answer. Start it again, and reload this page."; }
+  } catch { hint.textContent = NO_SERVER; }
   document.body.dataset.runs = +(document.body.dataset.runs ?? 0) + 1; document.body.dataset.took = performance.now() - began;
   running = false;
   if (next) { const path = next; next = null; ask(path); }
@@ -148,22 +156,36 @@ function swap(data) {
   headings(); arrange();
   if (whole) fit(); else { [from, scale, down] = view; limit(); }
   if (chosen && !next) { openScene(chosen); chosen = null; }
-  select(null); $("tip").style.display = "none"; cursor = pinned.at * MS; tell(); draw();
+  select(null); $("tip").style.display = "none"; cursor = timeOf(pinned.at); tell(); draw();
 }
 const sizeOf = (p) => [p.seed, p.servers, p.operations, p.duration_ms].join();
 // Loads a run. It continues after a violation, so there may be several; the first is shown as the
 // failure. The run's notes are dropped, because the blocks already show the faults.
 function adopt(data) {
   const broken = data.lines.filter((l) => data.targets[l[2]] === "broken rule").map(([lane, t, , text]) => [t, lane, data.texts[text]]);
-  if (broken.length) data = { ...data, verdict: "fail", failure: data.failure ?? broken[0] };
+  if (broken.length) data = { ...data, verdict: "fail", failure: broken[0] };
   rules.replaceChildren(...broken.map(([t, , text]) => button("", `✖ ${inSeconds(t)}  ${text}`, "show this moment", () => { const it = lines.find((l) => l.t === t); select(it); reveal(it); })));
-  take({ ...data, notes: [], open: undefined }); last = Math.max(last, plan.duration_ms * MS); hits = new Set();
+  take({ ...data, notes: [], open: undefined }); last = Math.max(last, timeOf(plan.duration_ms)); hits = new Set();
+  if (!broken.length) blameWrongAnswer();
   D.story = { title: "what happens", steps: narrate(), faults: [], endsWell: true }; // a red line marks a failure
   takeStory();
   shades = plan.faults.filter((f) => f.kind !== "crash").flatMap((f) => lanesOf(f).map((lane) => {
     const isCut = cutsOff(f), label = isCut ? "cut off" : words(f);
-    return { lane: lane.id, label, isCut, from: f.at_ms * MS, to: (f.at_ms + f.lasts_ms) * MS };
+    return { lane: lane.id, label, isCut, from: timeOf(f.at_ms), to: timeOf(f.at_ms + f.lasts_ms) };
   }));
+}
+// The operation whose answer completes a contradiction in the history, if there is one.
+const wrongAnswer = () =>
+  ops.filter((op) => op.marked && op.ret !== null).sort((a, b) => a.ret - b.ret).at(-1);
+// A history is checked when the run ends, but it has gone wrong at that answer.
+function blameWrongAnswer() {
+  const op = wrongAnswer();
+  if (!op) return;
+  D.failure = [op.ret, op.lane, `${bothOf(op)} contradicts the rest of the history`];
+  const position = all.findIndex((event) => event[1] === theFailure);
+  if (position >= 0) all.splice(position, 1);
+  theFailure = { kind: "failure", t: op.ret, lane: op.lane, id: 0 };
+  all.splice(firstAt(all, op.ret + 1, (event) => event[0]), 0, [op.ret, theFailure, 0, 8]);
 }
 const lanesOf = (f) => targets().filter((lane) => named(f).includes(numberOf(lane.short)));
 const cutsOff = (f) => ["isolate", "partition"].includes(f.kind);
@@ -198,7 +220,7 @@ function stepsOfBlocks() {
     faults.some((f) => cutsOff(f) && f.at_ms <= ms && ms < endMs(f) && lanesOf(f).includes(lane));
 
   const told = [];
-  const add = (ms, [lane], text) => told.push({ t: ms * MS, lane, text });
+  const add = (ms, [lane], text) => told.push({ t: timeOf(ms), lane, text });
   for (const f of faults) {
     const affected = lanesOf(f);
     if (cutsOff(f) && affected.length) {
@@ -212,7 +234,7 @@ function stepsOfBlocks() {
   }
   return told;
 }
-// The steps of the run: the faults, who leads, and the elections that are lost.
+// The steps of the run: the faults, who leads, the elections that are lost, and a wrong answer.
 function narrate() {
   const told = [], add = (t, lane, text) => t <= last && told.push({ t, nodes: [lane?.name], text });
   for (const step of [...stepsOfBlocks(), ...targets().flatMap(stepsOfCrashes)]) add(step.t, step.lane, step.text);
@@ -229,6 +251,8 @@ function narrate() {
       if (lost[0] === s) add(s.t, lane, `${lane.short} starts ${terms}`);
     });
   }
+  const op = wrongAnswer();
+  if (op) add(op.ret, lanes[op.lane], `${line(op, 1)}, which contradicts the rest of the history`);
   return told.sort((a, b) => a.t - b.t);
 }
 const inSeconds = (t) => `${(t / 1e9).toFixed(2)} s`;
@@ -243,11 +267,29 @@ function tell() {
 // The line of advice: the text of the scene, or else a suggestion for a new user's next step.
 function advice(now) {
   if (plan.text) return plan.text;
-  const fault = plan.faults[0], at = pinned.at * MS, leader = now.find((l) => l.t <= at && l.to > at);
+  if (D.verdict !== "pass") {
+    return D.failure ? `The run goes wrong at ${inSeconds(D.failure[0])}, at the red line.` : "";
+  }
+
+  const fault = plan.faults[0], leader = leaderAt(now, timeOf(pinned.at));
   if (!fault) return leader ? `${leader.who} leads. Click its lane, then “crash”.` : "Nobody leads at this time.";
-  const heir = now.find((l) => l.t > fault.at_ms * MS);
-  if (done.length < 2) return `${heir ? `${heir.who} took over after ${inSeconds(heir.t - fault.at_ms * MS)}` : "Nobody took over"}. Drag the block: what if it begins earlier, or lasts longer?`;
-  return done.length < 4 ? "Try other faults and more servers. Nothing breaks: there is undo." : "";
+  const question = "what if it begins earlier, or lasts longer?";
+  if (done.length < 2) return `${succession(now, fault)}. Drag the block: ${question}`;
+  return done.length < 4 ? "Try other faults and more servers. You can undo every change." : "";
+}
+// The newest leader just before `t`. One that is cut off may still claim an older term.
+const leaderAt = (list, t) => list.findLast((leader) => leader.t < t && leader.to >= t);
+// What becomes of the leadership after a fault begins.
+function succession(list, fault) {
+  const start = timeOf(fault.at_ms), leader = leaderAt(list, start);
+  const heir = list.find((it) => it.t >= start);
+  if (heir) {
+    const verb = leader && leader.who !== heir.who ? "took over" : "was elected";
+    return `${heir.who} ${verb} after ${inSeconds(heir.t - start)}`;
+  }
+  if (!leader) return "Nobody was elected";
+  const leadsToTheEnd = leader.to >= timeOf(plan.duration_ms);
+  return leadsToTheEnd ? `${leader.who} stays the leader` : "Nobody took over";
 }
 
 // ---- blocks ----
@@ -273,7 +315,7 @@ function arrange() {
   items.forEach((it, n) => {
     const div = blocks.children[n] ?? blocks.appendChild(newBlock());
     div.item = it; div.className = `block ${it.list}`; div.firstChild.textContent = it.label; div.querySelectorAll("i").forEach((end) => { end.hidden = it.list === "placed"; });
-    div.title = div.ariaLabel = `${it.label}, from ${inSeconds(it.at * MS)}${it.lasts ? ` for ${inSeconds(it.lasts * MS)}` : ""}`;
+    div.title = div.ariaLabel = `${it.label}, from ${inSeconds(timeOf(it.at))}${it.lasts ? ` for ${inSeconds(it.lasts * MS)}` : ""}`;
   });
   servers.textContent = `${plan.servers} servers`; seed.textContent = `seed ${plan.seed}`;
   $("undo").disabled = !done.length; $("redo").disabled = !undone.length;
@@ -290,7 +332,12 @@ function shift({ list, i, at, lasts }, edge, by, start) {
   ask("/run");
 }
 function newBlock() {
-  const div = make("div", { tabIndex: 0, role: "button" }, make("span"), make("i", { className: "left" }), make("i"));
+  const cross = make("b", { title: "remove" }, "×");
+  const div = make("div", { tabIndex: 0, role: "button" }, make("span"), cross, make("i", { className: "left" }), make("i"));
+  const remove = () => change((p) => { p[div.item.list].splice(div.item.i, 1); });
+  cross.onpointerdown = (e) => e.stopPropagation(); // or the block would capture the click
+  cross.onclick = (e) => { if (e.detail < 2) remove(); };
+  div.ondblclick = (e) => { if (e.target !== cross) remove(); };
   div.onpointerdown = (e) => {
     const it = div.item, edge = e.target.tagName !== "I" ? 0 : e.target.className ? -1 : 1, start = JSON.stringify(plan), from = e.clientX;
     let moved = false;
@@ -305,7 +352,7 @@ function newBlock() {
   div.onkeydown = (e) => {
     const it = div.item, by = { ArrowLeft: -stride(), ArrowRight: stride() }[e.key];
     if (by) { base = null; done.push(JSON.stringify(plan)); undone = []; shift(it, e.shiftKey ? 1 : 0, by, JSON.stringify(plan)); }
-    else if (e.key === "Delete" || e.key === "Backspace") change((p) => { p[it.list].splice(it.i, 1); });
+    else if (e.key === "Delete" || e.key === "Backspace") remove();
     else return;
     e.preventDefault(); e.stopPropagation();
   };
@@ -314,7 +361,7 @@ function newBlock() {
 const stride = () => Math.max(1, Math.round(6 / scale / MS)); // a key moves by six pixels: zoomed in, the steps are finer
 
 // ---- the tools ----
-function pin(place) { pinned = place; cursor = place.at * MS; offer(); show(); } // the table shows the servers at this time
+function pin(place) { pinned = place; cursor = timeOf(place.at); offer(); show(); } // the table shows the servers at this time
 function act(key, at) {
   const tool = TOOLS.find((tool) => tool[0] === key), placed = PLACED.find((it) => it[0] === key);
   if (placed) return change((p) => { p.placed = [...(p.placed ?? []), { at_ms: at.at, server: at.server, value: placed[2]?.(p) }]; });
@@ -323,7 +370,7 @@ function act(key, at) {
 function offer() {
   pinned.server = Math.min(pinned.server, plan.servers - 1);
   const { server, at } = pinned, others = [...Array(plan.servers).keys()].filter((i) => i !== server), shown = `${server} of ${plan.servers}`;
-  marker.ariaLabel = marker.ariaValueText = `S${server} at ${inSeconds(at * MS)}`;
+  marker.ariaLabel = marker.ariaValueText = `S${server} at ${inSeconds(timeOf(at))}`;
   if (tools.dataset.shown === shown) { tools.firstChild.textContent = `${marker.ariaLabel}:`; return; } // a button keeps the focus
   tools.dataset.shown = shown;
   const cut = (to) => change((p) => { p.faults.push({ at_ms: pinned.at, lasts_ms: 1000, kind: "missing-link", from: server, to }); });
@@ -332,7 +379,7 @@ function offer() {
 }
 function placeOf(e) {
   const lane = targets().find((l) => e.offsetY >= y(l.id) && e.offsetY < y(l.id) + laneHeight(l));
-  return lane && e.offsetX > GUTTER && e.offsetY > top0() ? { server: numberOf(lane.short), at: Math.max(0, Math.min(plan.duration_ms - SHORTEST, Math.round(time(e.offsetX) / MS))) } : null;
+  return lane && e.offsetX > GUTTER && e.offsetY > top0() ? { server: numberOf(lane.short), at: Math.max(0, Math.min(plan.duration_ms - SHORTEST, msOf(time(e.offsetX)))) } : null;
 }
 canvas.addEventListener("pointermove", (e) => { pointed = placeOf(e); });
 canvas.addEventListener("pointerleave", () => { pointed = null; cursor = restingTime(); show(); }); // the logs return to the marker
@@ -359,12 +406,14 @@ function targets() {
 function numberOf(short) { return +short.replace(/^.*S/, ""); }
 play.draw = () => {
   for (const div of blocks.children) {
-    const left = x(div.item.at * MS) - GUTTER, wide = Math.max(14, div.item.lasts * MS * scale);
+    const left = x(timeOf(div.item.at)) - GUTTER, wide = Math.max(14, div.item.lasts * MS * scale);
     Object.assign(div.style, {
       left: `${left}px`, top: `${div.item.row * BLOCK + 2}px`, width: `${wide}px`,
     });
     // The label stays in view while its block does, and stands beside a block that has no duration.
     div.firstChild.style.marginLeft = `${div.item.lasts ? Math.max(0, -left) : 14}px`;
+    // In a narrow block, the cross would cover the label.
+    div.querySelector("b").hidden = wide < 7 * div.item.label.length + 40;
     div.firstChild.style.visibility = left + wide < 0 ? "hidden" : "";
   }
   const laneOf = (server) => targets().find((l) => numberOf(l.short) === server && !l.folded);
@@ -374,7 +423,7 @@ play.draw = () => {
     }
     pen.strokeStyle = css.pick; pen.lineWidth = 1.5; pen.setLineDash([5, 4]); pen.beginPath(); pen.moveTo(x(split), 0); pen.lineTo(x(split), height); pen.stroke(); pen.setLineDash([]);
   }
-  const lane = laneOf(pinned.server), px = x(pinned.at * MS);
+  const lane = laneOf(pinned.server), px = x(timeOf(pinned.at));
   marker.hidden = !lane || px < GUTTER || px > width;
   if (lane) Object.assign(marker.style, { left: `${px}px`, top: `${wire(lane.id)}px` });
 };
@@ -385,7 +434,7 @@ for (const key of methodsOfClients()) off.add(key); // the bars of the clients s
 headings(); unfold(false);
 {
   const leader = leaders()[0];
-  if (leader) pinned = { server: numberOf(leader.who), at: Math.max(pinned.at, Math.ceil(leader.t / MS) + 100) };
+  if (leader) pinned = { server: numberOf(leader.who), at: Math.max(pinned.at, msOf(leader.t) + 100) };
 }
 shownFor = sizeOf(plan);
 arrange(); fit(); select(null); pin(pinned); tell(); draw();

@@ -110,7 +110,10 @@ const storyText = () => steps.map((step) => step.words).join(" ");
 const mentionsShard = (shard) => new RegExp(`shard:? ${shard}\\b`).test(storyText());
 // Red marks where things went wrong, or else where that was noticed.
 const harmStep = () => (D.story?.endsWell ? null : steps.at(-1));
-const isWrong = (op) => (isPlain ? op === (cause?.op ?? harmStep()?.op) : op.marked);
+function isWrong(op) {
+  if (!isPlain) return op.marked;
+  return op === (play.isOn ? wrongAnswer() : cause?.op ?? harmStep()?.op);
+}
 
 // ---- plain values ----
 // Tests write values that are hard to compare by eye. The story calls those in JSON A, B, C, in the

@@ -125,6 +125,14 @@ fn a_search_finds_the_text_of_a_request() {
     assert_eq!(screen.count("hits"), 1);
 }
 
+#[test]
+fn a_link_may_search_for_a_percent_sign() {
+    let page = Page::render("percent.html", &failed_run(), &election_and_calls());
+
+    let Some(screen) = page.load("find=100%") else { return };
+    assert_eq!(screen.count("hits"), 0);
+}
+
 /// Enough calls for more than a hundred thousand events.
 const MANY_CALLS: u64 = 17_000;
 
