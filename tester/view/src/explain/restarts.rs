@@ -59,9 +59,19 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Adds the crash, the shutdown or the kill of a server that is down at the failure.
+    /// Adds the crash, the shutdown or the kill of a server that is down at the failure, unless a
+    /// step of the check already tells of it.
     pub(super) fn add_outage(&mut self, server: Lane) {
         let Some(outage) = self.timeline.outage(server, self.end) else { return };
+        let is_told = self.evidence.steps.iter().any(|step| {
+            step.actor(self.timeline) == Some(server)
+                && step.t.abs_diff(outage.time) < MILLISECOND
+                && ["crash", "shut down", "killed"].iter().any(|words| step.text.contains(words))
+        });
+        if is_told {
+            return;
+        }
+
         let action = match outage.kind {
             Crash if self.evidence.ends_early => "crashes",
             ShutDown if self.evidence.ends_early => "is shut down",

@@ -181,7 +181,10 @@ impl Stage {
         let sent = caller.sent_since(time.start);
         let by_server = describe_requests_by_server(&sent);
         let counts = by_server.join(", ");
-        self.add_step(time.start, &[&caller.node()], format!("{} calls {call_text}", caller.name));
+        let calls = format!("{} calls {call_text}", caller.name);
+        if !self.story.iter().any(|step| step.text.starts_with(&calls)) {
+            self.add_step(time.start, &[&caller.node()], calls);
+        }
         let text = format!("it returns {error}, after {} requests: {counts}", sent.len());
         self.add_step(time.end, &[&caller.node()], text);
 

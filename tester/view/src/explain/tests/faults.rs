@@ -134,3 +134,18 @@ fn a_stall_is_a_step_without_any_request_if_the_failing_server_has_changed_its_r
 
     explain_finding(&trace_with_stall(TEST_TASK, AFTER_STALL), &[S0]).assert_omits("stalled");
 }
+
+#[test]
+fn a_crash_that_the_check_tells_is_not_told_again() {
+    let mut trace = Trace::with_servers(3);
+    trace.crash(SECOND, S0);
+    let crashes_with = |text| {
+        let nodes = vec!["server-0-0".to_owned()];
+        let evidence = one_step(SECOND, nodes.clone(), text);
+        let steps = explain(&trace, Run { nodes, ..Run::default() }, evidence).story.steps;
+        steps.iter().filter(|step| step.text.contains("crashes")).count()
+    };
+
+    assert_eq!(crashes_with("S0 appends an entry"), 1);
+    assert_eq!(crashes_with("S0 crashes before it can commit"), 1);
+}
