@@ -95,7 +95,7 @@ impl<M: Timed> Kind for timed::Server<M> {
         directory: Directory,
         machine: M,
     ) -> Result<Self, Error> {
-        Self::start_despite_differences(options, Some(directory), machine)
+        Self::start_despite_differences(options, Some(directory), machine).map_err(mention_time)
     }
 
     fn rsm(&self) -> &Rsm<Clocked<M>> {

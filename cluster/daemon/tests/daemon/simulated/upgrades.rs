@@ -15,8 +15,7 @@ use raft::offline::{Basis, begin_group};
 use rsm::exactly_once::Service;
 
 use super::fixture::{
-    ALL, Cluster, EXIT_FAILED, Program, arguments, assert_failed, member_list, restart, simulate,
-    simulate_once,
+    ALL, Cluster, EXIT_FAILED, Program, arguments, assert_failed, simulate, simulate_once,
 };
 use steps::{
     READ_BALANCE, assert_all_restart_with, assert_rejected, back_up, call, deposit_100,
