@@ -264,6 +264,7 @@ fn a_stuck_snapshot_in_the_background_is_named_and_its_server_serves() {
     const SLOW_COPIES: Program =
         |line, process| App::plain(SlowCopies::default()).run(arguments(line), process);
     simulate_once(SLOW_COPIES, |cluster| {
+        cluster.init(ALL);
         cluster.serve_all(ALL, &format!("--cluster {} --log-bytes 10000", member_list(ALL)));
         ALL.iter().copied().for_each(wait_until_ready);
         capture_warnings("snapshot in the background");
