@@ -334,7 +334,7 @@ impl Record {
 /// use events::{Event, Record, raft};
 ///
 /// let state = raft::State { term: 3, role: raft::Role::Leader, ..raft::State::default() };
-/// let what = raft::What::State { state, change: raft::membership::Change::Role };
+/// let what = raft::What::State { state, change: raft::Change::Role };
 /// let record = Record {
 ///     t: 1_204_518_000,
 ///     node: "server-0-1".into(),
