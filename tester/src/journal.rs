@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 /// A journal keeps this many entries, and drops the oldest.
 const MAX_ENTRIES: usize = 10_000;
 
-/// Events with their [times](crate::timeline::run_time), in the order in which they were recorded. Clones are
-/// handles to the same journal.
+/// Events with their [times](crate::timeline::run_time), in the order in which they were recorded.
+/// Clones are handles to the same journal.
 ///
 /// Recording never blocks and draws no random numbers, so it does not change a simulated run.
 pub struct Journal<E> {

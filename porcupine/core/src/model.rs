@@ -158,8 +158,8 @@ pub trait Model: Sync {
     /// It is called before the history is split and searched. The copy may reject a step that
     /// [`step`](Model::step) allows if no linearization *of this history* can contain it, or if
     /// none needs it (an operation that never returned may be left out). It may thus get
-    /// [`Stuck`](crate::details::Stuck) earlier than the plain model, but must never reject a linearizable
-    /// history.
+    /// [`Stuck`](crate::details::Stuck) earlier than the plain model, but must never reject a
+    /// linearizable history.
     ///
     /// [`AppendKv`](crate::models::AppendKv) is an example: if all values differ, a get that
     /// returns two of them shows in which order they were appended.

@@ -6,8 +6,8 @@
 //! *published* once `query` returns it. The witness cannot decode a solution's RPCs, so it takes
 //! these two moments as the beginning and the end of the moves in that configuration.
 //!
-//! All times are those of [`tester::timeline::run_time`]. `num` is always the number of a configuration,
-//! and `gid` that of a group.
+//! All times are those of [`tester::timeline::run_time`]. `num` is always the number of a
+//! configuration, and `gid` that of a group.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
