@@ -1,8 +1,8 @@
 //! The bank as six real processes: the servers 1 to 3 are group 0, and 4 to 6 are group 1.
 //!
 //! The test follows account 5, which is in shard 1. A *mover* takes a shard to another group with
-//! the requests `Freeze`, `Install` and `Discard` (`Delete` in JSON). Each move raises the shard's
-//! *epoch*: it is created in group 0 (epoch 1), moves to group 1 (2), and comes back (3).
+//! the requests `Freeze`, `Install` and `Delete`. Each move raises the shard's *epoch*: it is
+//! created in group 0 (epoch 1), moves to group 1 (2), and comes back (3).
 
 use std::ops::RangeInclusive;
 use std::process::Command;

@@ -2,7 +2,7 @@
 
 use rsm::Snapshot as _;
 use rsm::typed::Request as _;
-use shardbank::machine::{Bank, Discard, Freeze, Install, Reply, Request};
+use shardbank::machine::{Bank, Delete, Freeze, Install, Reply, Request};
 
 /// The shard has left in epoch 2, has come back in epoch 3, and is leaving again.
 #[test]
@@ -11,11 +11,11 @@ fn late_steps_of_a_move_change_nothing() {
     Install { shard: 0, epoch: 3, balances: [(0, 100)].into() }.execute(&mut bank);
     let frozen = Freeze { shard: 0, to: Some(1) }.execute(&mut bank);
     Install { shard: 0, epoch: 3, balances: [(0, 40)].into() }.execute(&mut bank);
-    Discard { shard: 0, epoch: 2 }.execute(&mut bank);
+    Delete { shard: 0, epoch: 2 }.execute(&mut bank);
     assert_eq!(Freeze { shard: 0, to: Some(2) }.execute(&mut bank), frozen);
 }
 
-/// Release 0.1.8 called the step `Discard` by the name `Delete`, and has stored these fingerprints.
+/// Existing data directories have these fingerprints, which cover the names of the requests.
 #[test]
 fn stored_requests_and_replies_keep_their_types() {
     let stored = [Request::definitions(), Reply::definitions()];

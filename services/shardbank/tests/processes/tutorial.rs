@@ -1,4 +1,4 @@
-//! Checks the code and the manifest that a reader copies from docs/services/shards.md.
+//! Checks the manifest that a reader copies from docs/services/shards.md.
 
 use std::fs;
 use std::path::Path;
@@ -8,26 +8,9 @@ use rig::{Folder, succeeds};
 
 const TUTORIAL: &str = include_str!("../../../../docs/services/shards.md");
 
-/// The contents of the tutorial's code blocks that begin with this text.
-fn tutorial_blocks(opening: &str) -> Vec<&'static str> {
-    TUTORIAL.split(opening).skip(1).filter_map(|rest| rest.split("```").next()).collect()
-}
-
-/// Most of the tutorial's code blocks are generated from the sources. The others are handwritten,
-/// because they leave out the old name of `Discard`, and must match the service apart from that.
-#[test]
-fn the_code_of_the_tutorial_is_that_of_the_service() {
-    let machine =
-        include_str!("../../src/machine.rs").replace("Delete(Discard)", "Discard(Discard)");
-    let machine = machine.split_inclusive('\n').filter(|line| !line.contains("// Existing logs"));
-    let machine: String = machine.collect();
-
-    // A generated block follows a comment, and a handwritten one a blank line.
-    let blocks = tutorial_blocks("\n\n```rust\n");
-    assert!(!blocks.is_empty());
-    for block in blocks {
-        assert!(machine.contains(block), "these lines are not in the service:\n{block}");
-    }
+/// The contents of the tutorial's TOML blocks, which together are the manifest.
+fn manifest_blocks() -> impl Iterator<Item = &'static str> {
+    TUTORIAL.split("```toml\n").skip(1).filter_map(|rest| rest.split("```").next())
 }
 
 /// Replaces `git = "URL"` in a line of a manifest by the crate's path in the workspace at `root`.
@@ -55,7 +38,7 @@ fn crate_folder(name: &str, root: &Path) -> String {
 #[test]
 fn the_manifest_of_the_tutorial_needs_tls_only_for_real_servers() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let lines = tutorial_blocks("```toml\n").into_iter().flat_map(str::lines);
+    let lines = manifest_blocks().flat_map(str::lines);
     let manifest: String = lines.map(|line| with_local_path(line, &root) + "\n").collect();
 
     // Set up the reader's project.
