@@ -13,7 +13,7 @@ use std::process::Command;
 use anyhow::{Result, bail};
 
 use super::built::{Binary, Built};
-use super::profiles::{OPTIMISED, QUICK};
+use super::profiles::QUICK;
 use super::project::{at_root, cargo, packages, whole_workspace_options};
 use super::{Purpose, Selection, pgo};
 
@@ -67,11 +67,6 @@ impl Selection {
 
     /// Builds the lab tests of all packages in the workspace at `folder`. Other workspaces can use
     /// the same `target` folder, if this one has [marked versions](super::mark_versions).
-    pub fn build_labs_in(&self, folder: &Path, target: &Path) -> Result<Built> {
-        self.build_labs_with(OPTIMISED, folder, target)
-    }
-
-    /// [`build_labs_in`](Selection::build_labs_in) with this cargo profile.
     pub fn build_labs_with(&self, profile: &str, folder: &Path, target: &Path) -> Result<Built> {
         let mut command = cargo();
         command.current_dir(folder).env("CARGO_TARGET_DIR", target);

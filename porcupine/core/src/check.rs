@@ -14,7 +14,7 @@ mod scheduler;
 pub use report::{PartitionReport, Report, Stuck, Verdict};
 
 use crate::budget::Budget;
-use crate::history::{Event, HistoryError, Operation, operations_from_events};
+use crate::history::{HistoryError, Operation};
 use crate::model::{Model, OperationOf};
 use crate::progress::{PartitionProgress, Progress};
 use crate::search::{Detail, Ending, Method, Outcome, Solve, Task};
@@ -76,26 +76,6 @@ pub fn check_operations_verbose<M: Model>(
     options: &Options<'_>,
 ) -> Result<Report, HistoryError> {
     check(model, history, options, Detail::Orders)
-}
-
-/// [`check_operations`] for calls and returns in the order in which they happened.
-pub fn check_events<M: Model>(
-    model: &M,
-    events: impl IntoIterator<Item = Event<M::Input, M::Output>>,
-    options: &Options<'_>,
-) -> Result<Report, HistoryError> {
-    check(model, &operations_from_events(events)?, options, Detail::StuckEvent)
-}
-
-/// [`check_operations_verbose`] for calls and returns in the order in which they happened.
-///
-/// Positions in the report refer to the calls.
-pub fn check_events_verbose<M: Model>(
-    model: &M,
-    events: impl IntoIterator<Item = Event<M::Input, M::Output>>,
-    options: &Options<'_>,
-) -> Result<Report, HistoryError> {
-    check(model, &operations_from_events(events)?, options, Detail::Orders)
 }
 
 /// Checks `history`, and reports as much as `detail` asks for. All public checks call this one.

@@ -102,7 +102,6 @@ pub mod details {
 
 /// Histories without times, as a list of calls and returns in the order in which they happened.
 pub mod event_history {
-    pub use crate::check::{check_events, check_events_verbose};
     pub use crate::history::{Event, EventKind, operations_from_events};
 }
 

@@ -46,10 +46,8 @@ struct Shared<I, O> {
 /// The part of a recorder that is under its lock.
 struct Recording<I, O> {
     /// The operations in the order of their calls, with `None` for those that failed without
-    /// effect.
+    /// effect. The id of a call is its position here.
     operations: Vec<Option<Operation<I, O>>>,
-    /// The id of `operations[0]`. Ids count all calls, including those that have been taken out.
-    first_id: u64,
     next_client: i64,
     listener: Option<Listener<I, O>>,
 }
@@ -99,8 +97,7 @@ impl<I, O> Recorder<I, O> {
     /// Creates a recorder that uses your clock, such as that of a simulation. The clock must be the
     /// same for all clients, and monotonic.
     pub fn with_clock(clock: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
-        let recording =
-            Recording { operations: Vec::new(), first_id: 0, next_client: 0, listener: None };
+        let recording = Recording { operations: Vec::new(), next_client: 0, listener: None };
         let shared = Shared { clock: Box::new(clock), recording: Mutex::new(recording) };
         Recorder { shared: Arc::new(shared) }
     }
@@ -138,15 +135,6 @@ impl<I, O> Recorder<I, O> {
         self.lock().operations.iter().flatten().cloned().collect()
     }
 
-    /// Removes and returns the history so far. Calls that are still in progress appear in it as
-    /// pending, and their outcomes are not recorded.
-    pub fn take(&self) -> Vec<Operation<I, O>> {
-        let mut recording = self.lock();
-        let operations = std::mem::take(&mut recording.operations);
-        recording.first_id += operations.len() as u64;
-        operations.into_iter().flatten().collect()
-    }
-
     fn now(&self) -> u64 {
         (self.shared.clock)()
     }
@@ -169,34 +157,24 @@ impl<I, O> Recording<I, O> {
             listener(heard);
         }
     }
-
-    /// The entry in `operations` for this id, unless [`Recorder::take`] has removed it.
-    fn entry_mut(&mut self, id: u64) -> Option<&mut Option<Operation<I, O>>> {
-        let index = usize::try_from(id.checked_sub(self.first_id)?).ok()?;
-        self.operations.get_mut(index)
-    }
 }
 
 /// One client of a [`Recorder`]. It makes one call at a time.
 #[derive(Debug)]
 pub struct Client<I, O> {
     recorder: Recorder<I, O>,
+    /// The client's number in the history. It changes after a call with an unknown outcome, which
+    /// may still take effect and so is concurrent with the client's later calls.
     number: i64,
 }
 
 impl<I, O> Client<I, O> {
-    /// The client's number in the history. It changes after a call with an unknown outcome, which
-    /// may still take effect and so is concurrent with the client's later calls.
-    pub fn number(&self) -> i64 {
-        self.number
-    }
-
     /// Records the start of a call. Do this just before you make it, and report the outcome through
     /// the returned [`Call`]. If you drop that instead, the outcome counts as unknown.
     pub fn call(&mut self, input: I) -> Call<'_, I, O> {
         let number = self.number;
         let mut recording = self.recorder.lock();
-        let id = recording.first_id + recording.operations.len() as u64;
+        let id = recording.operations.len() as u64;
         let kind = EventKind::Call(&input);
         recording.notify(Heard::Event(Event { client: number, id, kind }));
 
@@ -226,7 +204,7 @@ impl<I, O> Call<'_, I, O> {
         let mut recording = self.client.recorder.lock();
         let kind = EventKind::Return(&output);
         recording.notify(Heard::Event(Event { client: self.client.number, id: self.id, kind }));
-        if let Some(Some(operation)) = recording.entry_mut(self.id) {
+        if let Some(operation) = &mut recording.operations[self.id as usize] {
             operation.returned = Some(Returned { time, output });
         }
     }
@@ -236,9 +214,7 @@ impl<I, O> Call<'_, I, O> {
         self.is_open = false;
         let mut recording = self.client.recorder.lock();
         recording.notify(Heard::DidNotHappen { client: self.client.number, id: self.id });
-        if let Some(operation) = recording.entry_mut(self.id) {
-            *operation = None;
-        }
+        recording.operations[self.id as usize] = None;
     }
 
     /// Records that the call may or may not take effect, for example after a lost

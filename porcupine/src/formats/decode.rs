@@ -125,19 +125,10 @@ pub fn history_with_notes<M: Readable>(
 }
 
 /// Converts the records of a file about many objects, each with a key, to operations for
-/// [`Keyed`](crate::models::Keyed).
+/// [`Keyed`](crate::models::Keyed). Records in `notes` what it ignores.
 ///
 /// The key is either a separate field or part of the value ([`Rules::keys_inside`]).
 pub fn keyed_history<M: Readable>(
-    model: &M,
-    records: &Records,
-    rules: &Rules,
-) -> Result<KeyedHistory<M::Input, M::Output>, Error> {
-    keyed_history_with_notes(model, records, rules, &mut Notes::default())
-}
-
-/// Like [`keyed_history`], but also records in [`Notes`] what it ignores.
-pub fn keyed_history_with_notes<M: Readable>(
     model: &M,
     records: &Records,
     rules: &Rules,

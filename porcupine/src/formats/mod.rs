@@ -77,15 +77,13 @@ mod type_check;
 
 use std::io::BufRead;
 
-use crate::models::{AppendKv, VersionedKv, append_kv, versioned_kv};
 use scan::{InvalidUtf8, count_newlines, read_text};
 
 pub use annotations::annotations;
 #[doc(hidden)] // for the command
 pub use decode::failed_calls;
 pub use decode::{
-    Call, Readable, Rules, history, history_with_notes, keyed_history, keyed_history_with_notes,
-    keys_are_inside,
+    Call, Readable, Rules, history, history_with_notes, keyed_history, keys_are_inside,
 };
 pub use dialect::Dialect;
 pub use error::{Error, Problem};
@@ -111,20 +109,6 @@ pub enum Format {
     /// Jepsen's log in a file or from the console, old or new. Lines about operations are read as
     /// in [`Format::Txt`]; all others are skipped.
     Log,
-}
-
-/// Reads JSON lines for [`VersionedKv`].
-pub fn versioned_kv(
-    from: impl BufRead,
-) -> Result<History<versioned_kv::Input, versioned_kv::Output>, Error> {
-    history(&VersionedKv, &Records::read(from, Format::JsonLines)?, &Rules::default())
-}
-
-/// Reads JSON lines for [`AppendKv`].
-pub fn append_kv(
-    from: impl BufRead,
-) -> Result<History<append_kv::Input, append_kv::Output>, Error> {
-    history(&AppendKv::new(), &Records::read(from, Format::JsonLines)?, &Rules::default())
 }
 
 impl Records {

@@ -3,7 +3,7 @@
 
 use std::ops::RangeInclusive;
 
-use porcupine::event_history::{Event, EventKind, check_events, operations_from_events};
+use porcupine::event_history::{Event, EventKind, operations_from_events};
 use porcupine::models::register::{Input, Output, Register};
 use porcupine::{HistoryError, Operation, Options, Verdict, check_operations};
 
@@ -112,8 +112,7 @@ fn events_are_paired() {
     let operations = operations_from_events([call(1, 7), call(2, 9), answer(1, 7)]).unwrap();
     assert_eq!(operations, [write(1, 0..=2), Operation::pending(2, 1, Input::Write(1))]);
     let events = [call(1, 7), call(2, 9), answer(1, 7), answer(2, 9)];
-    let report = check_events(&Register::new(), events, &Options::default()).unwrap();
-    assert_eq!(report.verdict(), Verdict::Ok);
+    assert_eq!(check(&operations_from_events(events).unwrap()), Ok(Verdict::Ok));
 }
 
 #[test]

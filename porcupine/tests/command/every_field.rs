@@ -8,7 +8,7 @@
 //! [`mutations_of`] changes that array, and [`render`] then writes it in the format.
 
 use porcupine::formats::{
-    Error, Format, Notes, Readable, Records, Rules, history_with_notes, keyed_history_with_notes,
+    Error, Format, Notes, Readable, Records, Rules, history_with_notes, keyed_history,
 };
 use porcupine::models::{
     AppendKv, Bank, Counter, Lease, ListAppend, Lock, MultiRegister, Mutex, PriorityQueue, Queue,
@@ -148,7 +148,7 @@ impl Parsed {
                 format!("{:?}", history_with_notes(model, &records, &rules, &mut notes)?)
             }
             Objects::Keyed => {
-                format!("{:?}", keyed_history_with_notes(model, &records, &rules, &mut notes)?)
+                format!("{:?}", keyed_history(model, &records, &rules, &mut notes)?)
             }
         };
         Ok(Parsed { history, notes })

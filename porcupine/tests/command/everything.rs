@@ -5,12 +5,12 @@
 use std::io::Read;
 
 use porcupine::formats::{
-    Error, Format, Readable, Records, Rules, Value, annotations, append_kv, history, keyed_history,
-    keys_are_inside, one_list_each, unpack, versioned_kv,
+    Error, Format, Notes, Readable, Records, Rules, Value, annotations, history, keyed_history,
+    keys_are_inside, one_list_each, unpack,
 };
 use porcupine::models::{
     AppendKv, Bank, Counter, Lease, ListAppend, Lock, MultiRegister, Mutex, PriorityQueue, Queue,
-    ReentrantLock, Register, Set,
+    ReentrantLock, Register, Set, VersionedKv,
 };
 use porcupine::workloads::{KeyValue, LeaseWithGaps};
 
@@ -22,8 +22,8 @@ pub(crate) type Reader = fn(&[u8]);
 
 /// The readers, by name.
 pub(crate) const READERS: [(&str, Reader); 9] = [
-    ("versioned", |bytes| discard(versioned_kv(bytes))),
-    ("append", |bytes| discard(append_kv(bytes))),
+    ("versioned", |bytes| read_json_lines(bytes, &VersionedKv)),
+    ("append", |bytes| read_json_lines(bytes, &AppendKv::new())),
     ("jsonl", |bytes| read_history(bytes, Format::JsonLines)),
     ("edn", |bytes| read_history(bytes, Format::Edn)),
     ("txt", |bytes| read_history(bytes, Format::Txt)),
@@ -81,13 +81,18 @@ fn decode_for_every_model(records: &Records) {
     let _ = one_list_each(records);
 }
 
+fn read_json_lines<M: Readable>(bytes: &[u8], model: &M) {
+    let records = Records::read(bytes, Format::JsonLines);
+    discard(records.and_then(|records| history(model, &records, &Rules::default())));
+}
+
 /// Converts the records to a model's operations, with and without keys. Both ways must agree.
 fn decode<M: Readable>(model: &M, records: &Records) {
     for keys_inside in [false, true, keys_are_inside::<M>(records)] {
         // Both rules are switched together, which covers each setting with fewer conversions.
         let rules = Rules { failed_cas_differs: keys_inside, keys_inside };
         let plain = history(model, records, &rules);
-        let keyed = keyed_history(model, records, &rules);
+        let keyed = keyed_history(model, records, &rules, &mut Notes::default());
         // Only AppendKv needs a key, and both readers find it in the same place.
         assert_eq!(plain.is_ok(), keyed.is_ok());
         if let (Ok(plain), Ok(keyed)) = (plain, keyed) {

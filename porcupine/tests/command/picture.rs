@@ -97,10 +97,10 @@ fn render_page(history: &[Operation<Input, Output>], annotations: &[Annotation])
 
 #[test]
 fn the_page_renders_and_marks_what_is_illegal() {
-    let notes = [
-        Annotation::interval("nemesis", 1_200, 2_200, "partition").spanning().with_color("teal"),
-        Annotation::point("checks", 3_500, "leader?").with_details("S1 says yes"),
-    ];
+    let lines = r#"
+        {"tag":"nemesis","start":1200,"end":2200,"text":"partition","span":true,"color":"teal"}
+        {"tag":"checks","start":3500,"text":"leader?","details":"S1 says yes"}"#;
+    let notes = porcupine::formats::annotations(lines.as_bytes()).unwrap();
     let page = render_page(&stale_read_history(), &notes);
     let Some(view) = View::open("stale.html", &page, "") else {
         return;

@@ -20,7 +20,7 @@
 //!
 //! # Where to start
 //! - A [`Plan`] checks this project's Raft, with any combination of its rules and faults.
-//!   [`explore_core`], [`explore_changes`] and [`explore_conflicts`] are short forms.
+//!   [`explore_conflicts`] checks it from logs that conflict.
 //! - [`explore`] checks any implementation of the [`Server`] trait, for one to five servers.
 //! - [`Limits`] bounds the search, and [`Outcome`] is its result. A counterexample is a [`Trace`].
 //!
@@ -68,14 +68,13 @@ pub use limits::{Limits, Outcome, Progress};
 pub use lost_disk::Limitation;
 pub use message::CoreMessage;
 pub use plan::{Plan, switches};
-pub use script::{script, script_from, script_of_conflicts};
+pub use script::script_of_conflicts;
 pub use server::{Entry, Event, Server, View};
 pub use start::Start;
 #[doc(hidden)] // for `lab explore`
 pub use states::States;
 pub use trace::{Happened, Step, Trace};
 
-use raft_core::consensus::{RestoreError, Rules};
 use search::Search;
 use spent::Spent;
 
@@ -121,36 +120,9 @@ fn explore_within<S: Server>(
     Ok(run(servers, limits, events, report))
 }
 
-/// [`explore`] for a group of this number of servers with our own Raft. The search is compiled with
-/// this crate, so it is as fast as the profile of this crate allows.
-///
-/// # Errors
-/// See [`Error`].
-pub fn explore_core(
-    servers: u32,
-    rules: Rules,
-    limits: &Limits,
-    report: &mut dyn FnMut(Progress),
-) -> Result<Outcome<CoreMessage>, Error> {
-    explore_group(CoreServer::group(servers, rules), limits, report)
-}
-
-/// [`explore_core`] for a group whose members change ([`CoreServer::changing`]).
-///
-/// # Errors
-/// See [`Error`].
-pub fn explore_changes(
-    servers: u32,
-    learners: u32,
-    limits: &Limits,
-    report: &mut dyn FnMut(Progress),
-) -> Result<Outcome<CoreMessage>, Error> {
-    let max_learners = servers.checked_sub(1).ok_or(Error::Size(0))?;
-    explore_group(CoreServer::changing(servers, learners.min(max_learners)), limits, report)
-}
-
-/// [`explore_core`] for three servers whose logs conflict at the start
-/// ([`CoreServer::conflicting`]).
+/// [`explore`] for three servers of our own Raft whose logs conflict at the start
+/// ([`CoreServer::conflicting`]). The search is compiled with this crate, so it is as fast as the
+/// profile of this crate allows.
 ///
 /// # Errors
 /// See [`Error`].
@@ -158,19 +130,8 @@ pub fn explore_conflicts(
     limits: &Limits,
     report: &mut dyn FnMut(Progress),
 ) -> Result<Outcome<CoreMessage>, Error> {
-    explore_group(CoreServer::conflicting(), limits, report)
-}
-
-/// [`explore_core`] for a group that [`CoreServer`] has made.
-///
-/// # Errors
-/// See [`Error`].
-pub fn explore_group(
-    group: Result<Vec<CoreServer>, RestoreError>,
-    limits: &Limits,
-    report: &mut dyn FnMut(Progress),
-) -> Result<Outcome<CoreMessage>, Error> {
-    explore(group.map_err(|error| Error::Start(error.to_string()))?, limits, report)
+    let group = CoreServer::conflicting().map_err(|error| Error::Start(error.to_string()))?;
+    explore(group, limits, report)
 }
 
 /// The size of the group is a constant here, so that a state is an array and needs no allocation.

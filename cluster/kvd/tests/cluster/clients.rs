@@ -77,7 +77,7 @@ impl Load {
         for client in self.clients {
             client.join().expect("a client does not panic");
         }
-        self.shared.recorder.take()
+        self.shared.recorder.history()
     }
 }
 

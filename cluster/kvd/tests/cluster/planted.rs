@@ -45,7 +45,9 @@ impl Experiment {
 
     /// Checks whether the history is linearizable.
     fn verdict(self) -> Verdict {
-        check_operations(&StoreModel, &self.recorder.take(), &Options::default()).unwrap().verdict()
+        check_operations(&StoreModel, &self.recorder.history(), &Options::default())
+            .unwrap()
+            .verdict()
     }
 }
 

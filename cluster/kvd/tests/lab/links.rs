@@ -237,7 +237,7 @@ fn the_wait_for_a_turn_does_not_use_up_the_search_for_a_leader() {
         // Two backups wait for their turn: one from a client, and one that a follower relays.
         let direct = labrt::spawn(|| backup::fetch_bytes(options(3, wire::CLIENT)));
         let follower = Backups::new(&routers[FIRST_FOLLOWER], "kvd");
-        let passed_on = labrt::spawn(move || follower.pass_on(|_, _| true));
+        let passed_on = labrt::spawn(move || follower.pass_on(&|| true, |_, _| true));
         // This is longer than the search for a leader, which gives up after 10 s.
         labrt::sleep(TURN_TIMEOUT / 2);
         assert!(!direct.is_finished() && !passed_on.is_finished());

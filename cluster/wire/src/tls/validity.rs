@@ -14,14 +14,6 @@ use rustls::pki_types::{ServerName, UnixTime};
 use super::{Tls, provider};
 
 impl Tls {
-    /// How much longer peers will accept this certificate, at most ten years. `now` is the time
-    /// since the Unix epoch.
-    pub fn valid_for(&self, now: Duration) -> Duration {
-        const TEN_YEARS_SECS: u64 = 10 * 366 * 24 * 60 * 60;
-        let seconds_left = self.expires().as_secs().saturating_sub(now.as_secs());
-        Duration::from_secs(seconds_left.min(TEN_YEARS_SECS))
-    }
-
     /// When peers begin to reject this certificate as expired, as a time since the Unix epoch.
     #[doc(hidden)] // for the server framework
     pub fn expires(&self) -> Duration {

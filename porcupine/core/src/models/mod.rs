@@ -34,6 +34,6 @@ pub use mutex::Mutex;
 pub use priority_queue::PriorityQueue;
 pub use queue::Queue;
 pub use reentrant::ReentrantLock;
-pub use register::{Register, StringRegister};
+pub use register::Register;
 pub use set::Set;
 pub use versioned_kv::VersionedKv;

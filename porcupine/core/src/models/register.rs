@@ -7,7 +7,6 @@ mod distinct;
 
 use std::fmt::Debug;
 use std::hash::Hash;
-use std::sync::Arc;
 
 use crate::decide::{Partition, to_decision};
 use crate::model::{Model, Outlook, Step, Written};
@@ -20,9 +19,6 @@ use crate::model::{Model, Outlook, Step, Written};
 pub struct Register<V = i64> {
     initial: Option<V>,
 }
-
-/// A register of strings.
-pub type StringRegister = Register<Arc<str>>;
 
 impl<V> Default for Register<V> {
     fn default() -> Self {

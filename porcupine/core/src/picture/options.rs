@@ -20,44 +20,6 @@ pub struct Annotation {
     pub color: String,
 }
 
-impl Annotation {
-    /// Creates an annotation for a point in time.
-    pub fn point(tag: impl Into<String>, time: u64, text: impl Into<String>) -> Annotation {
-        Annotation { tag: tag.into(), start: time, text: text.into(), ..Annotation::default() }
-    }
-
-    /// Creates an annotation for an interval.
-    pub fn interval(
-        tag: impl Into<String>,
-        start: u64,
-        end: u64,
-        text: impl Into<String>,
-    ) -> Annotation {
-        Annotation { end: Some(end), ..Annotation::point(tag, start, text) }
-    }
-
-    /// Shades all rows during the time of the annotation.
-    #[must_use]
-    pub fn spanning(mut self) -> Annotation {
-        self.span = true;
-        self
-    }
-
-    /// Adds details, which the page shows on a click.
-    #[must_use]
-    pub fn with_details(mut self, details: impl Into<String>) -> Annotation {
-        self.details = details.into();
-        self
-    }
-
-    /// Sets the colour, as a CSS name or value.
-    #[must_use]
-    pub fn with_color(mut self, color: impl Into<String>) -> Annotation {
-        self.color = color.into();
-        self
-    }
-}
-
 /// The options of a page.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PictureOptions<'a> {

@@ -9,7 +9,7 @@ use std::io::BufRead;
 use anyhow::{Result, bail};
 use porcupine::formats::{
     History, KeyedHistory, Notes, Outcome, Readable, Record, Records, Rules, Value, failed_calls,
-    history_with_notes, keyed_history_with_notes, keys_are_inside, one_list_each,
+    history_with_notes, keyed_history, keys_are_inside, one_list_each,
 };
 use porcupine::models::{
     AppendKv, Bank, Counter, Keyed, Lease, ListAppend, Lock, MultiRegister, Mutex, PriorityQueue,
@@ -154,7 +154,7 @@ impl ParsedFile<'_> {
     /// so [`Self::read_failed`] must be called first.
     fn read_keyed<M: Readable>(&mut self, model: &M) -> Result<KeyedHistory<M::Input, M::Output>> {
         let rules = self.rules::<M>()?;
-        let history = keyed_history_with_notes(model, &self.records, &rules, &mut self.notes)?;
+        let history = keyed_history(model, &self.records, &rules, &mut self.notes)?;
         Ok(self.finish_reading(history))
     }
 

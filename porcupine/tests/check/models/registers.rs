@@ -10,8 +10,8 @@
 
 use std::sync::Arc;
 
+use porcupine::models::Register;
 use porcupine::models::register::{Input, Output};
-use porcupine::models::{Register, StringRegister};
 use rand::RngExt;
 
 use crate::objects::register_answer;
@@ -108,7 +108,7 @@ fn register_with_distinct_values_and_cas_agrees() {
 #[test]
 fn string_register_agrees() {
     let value = |rng: &mut Rng| Arc::<str>::from(["", "a", "ab"][rng.random_range(0..3)]);
-    for model in [StringRegister::new(), StringRegister::starting_at("a".into())] {
+    for model in [Register::<Arc<str>>::new(), Register::<Arc<str>>::starting_at("a".into())] {
         compare_with_brute_force(&model, |rng| {
             let distinct = rng.random_bool(0.3);
             let mut last_value = 0;

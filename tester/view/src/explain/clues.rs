@@ -10,15 +10,11 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::path::Path;
 
 use super::{Evidence, Topic};
-use crate::Failure;
 use crate::text::shortened;
 use crate::time::{Nanos, SECOND, as_seconds};
 use crate::timeline::{Call, Lane, Operation, Timeline};
-use crate::trace::TRACE_FILE;
 
 /// After this many calls, a caller should have asked another server.
 const MANY_CALLS: usize = 20;
@@ -33,33 +29,6 @@ const MAX_ANSWER_CHARS: usize = 80;
 /// The number of operations that are summed up for a busy clerk.
 const MAX_OPERATIONS: usize = 100;
 
-/// Describes in one line the last message that the failing node received before the failure. Only
-/// methods whose name contains `method` count.
-///
-/// # Errors
-/// If there is no trace in `folder`.
-pub fn last_message(folder: &Path, failure: &Failure, method: &str) -> io::Result<Option<String>> {
-    Ok(Timeline::open(&folder.join(TRACE_FILE))?.describe_last_message(failure, method))
-}
-
-/// Describes a node whose calls are in vain: it keeps calling one server until the end of the run,
-/// although that server never answers or another one is the leader.
-///
-/// # Errors
-/// If there is no trace in `folder`.
-pub fn in_vain(folder: &Path) -> io::Result<Option<String>> {
-    Ok(Timeline::open(&folder.join(TRACE_FILE))?.describe_futile_caller())
-}
-
-/// Lists the servers that the clerk with the oldest unanswered operation has asked in the second
-/// half of its wait, and their most frequent answers.
-///
-/// # Errors
-/// If there is no trace in `folder`.
-pub fn longest_wait(folder: &Path) -> io::Result<Option<String>> {
-    Ok(Timeline::open(&folder.join(TRACE_FILE))?.describe_longest_wait())
-}
-
 impl Timeline {
     /// The most specific clue, if the failure is a timeout.
     pub(super) fn clue(&self, evidence: &Evidence) -> Option<String> {
@@ -72,25 +41,6 @@ impl Timeline {
         } else {
             None
         }
-    }
-
-    /// Describes the last message to the failing node whose method has `name` in its name.
-    pub(super) fn describe_last_message(&self, failure: &Failure, name: &str) -> Option<String> {
-        let lane = self.lanes.find(&failure.node)?;
-        let message =
-            self.last_received_of(lane, failure.t, |method| method.name.contains(name))?;
-        let text = if message.is_request() {
-            self.request_text(message.call).to_owned()
-        } else {
-            self.reply_text(message.call)
-        };
-
-        Some(format!(
-            "after this message: {} → {} {text}, at {:.6} s",
-            self.name(message.from),
-            self.name(lane),
-            as_seconds(message.arrived)
-        ))
     }
 
     /// Describes a caller that is stuck on the wrong server. Of several such callers, this takes

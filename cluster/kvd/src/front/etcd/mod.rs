@@ -95,7 +95,7 @@ impl grpc::Backend for EtcdBackend {
         send: &mut dyn FnMut(Result<SnapshotResponse, Status>) -> bool,
     ) {
         self.service.stats.grpc.add(1);
-        let passed = self.service.backups.pass_on_while(is_awaited, |part, bytes_left| {
+        let passed = self.service.backups.pass_on(is_awaited, |part, bytes_left| {
             let mut remaining_bytes = bytes_left + part.len() as u64;
             for blob in part.as_slice().chunks(BACKUP_PART_BYTES) {
                 remaining_bytes -= blob.len() as u64;

@@ -4,8 +4,8 @@
 
 use events::Operation::{Called, Clerk, Returned};
 
-use crate::synthetic::{MS, S0, S1, S2, SECOND, Trace, US};
-use crate::{Failure, Timeline};
+use crate::Timeline;
+use crate::synthetic::{MS, S0, S1, S2, SECOND, Trace};
 
 /// S1 calls S2 once a millisecond. The first 5 calls are answered, and the other 25 are lost.
 fn timeline_with_lost_calls() -> Timeline {
@@ -15,19 +15,6 @@ fn timeline_with_lost_calls() -> Timeline {
         if number <= 5 { call.accept() } else { call.lose() }
     }
     Timeline::read(trace.records)
-}
-
-#[test]
-fn a_failure_on_a_node_is_explained_by_its_last_message() {
-    let timeline = timeline_with_lost_calls();
-    let failure = Failure { t: 3300 * US, node: "server-0-2".to_owned(), what: String::new() };
-
-    // The third call has arrived at 3.2 ms. The empty name matches every method.
-    let of_any_method = timeline.describe_last_message(&failure, "").unwrap();
-    assert!(of_any_method.starts_with("after this message: S1 → S2 AppendEntries T1"));
-    assert!(of_any_method.ends_with(", at 0.003200 s"), "{of_any_method}");
-
-    assert_eq!(timeline.describe_last_message(&failure, "Vote"), None);
 }
 
 #[test]
