@@ -34,7 +34,7 @@ const CODE_ENDINGS: [&str; 3] = [".rs", ".toml", ".proto"];
 const STRAY_ENDINGS: [&str; 6] = ["~", "#", ".orig", ".pyc", ".log", ".out"];
 
 /// The version of the code in this project: the release of `lab` and a checksum of the sources, as
-/// in `0.1.14-9c41d07e`. Equal sources have the same version in any folder, with or without git.
+/// in `0.2.0-9c41d07e`. Equal sources have the same version in any folder, with or without git.
 /// `None` if cargo cannot read the project's manifests.
 pub fn version() -> Option<String> {
     version_of(&root())

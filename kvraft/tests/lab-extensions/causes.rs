@@ -23,7 +23,7 @@ fn new_ends(cluster: &Cluster) -> Vec<ClientEnd> {
     cluster.make_client().ends_to(&cluster.group(0).server_names())
 }
 
-/// Passes on replies without their refusals, which is how a server of an earlier release answers.
+/// Passes on replies without their refusals, as if the servers attached none.
 struct WithoutRefusals {
     end: ClientEnd,
 }

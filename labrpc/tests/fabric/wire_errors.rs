@@ -1,4 +1,4 @@
-//! Pins the error messages that clients of earlier releases parse. If this test fails, restore the
+//! Pins the error messages that the last release's clients parse. If this test fails, restore the
 //! message: changing the expected text would break those clients.
 
 use labgob::Fingerprint;

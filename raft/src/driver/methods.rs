@@ -44,8 +44,7 @@ methods! {
     pub InstallSnapshot = "InstallSnapshot"(InstallSnapshotArgs) -> InstallSnapshotReply;
 
     /// The RPC `Raft.InstallSnapshotAndMembers`: a snapshot together with the last membership entry
-    /// that it covers. A group whose membership has never changed does not use it, and so remains
-    /// compatible with older builds.
+    /// that it covers. A group whose membership has never changed does not use it.
     pub(super) InstallSnapshotAndMembers =
         "InstallSnapshotAndMembers"((InstallSnapshotArgs, Command)) -> InstallSnapshotReply;
 
@@ -53,8 +52,7 @@ methods! {
     pub(super) SnapshotPart = "SnapshotPart"(Part) -> bool;
 
     /// The RPC `Raft.Members`: returns the members that the server knows, for
-    /// [`Member::decode`](crate::consensus::Member::decode). Builds without it cannot change
-    /// members.
+    /// [`Member::decode`](crate::consensus::Member::decode).
     pub ListMembers = "Members"(()) -> Command;
 
     /// The RPC `Raft.ChangeMembers`: calls [`Raft::change_members`](crate::Raft::change_members) on

@@ -90,8 +90,7 @@ fn join_and_admit(
     }
 }
 
-/// What a server tells a peer about itself. Later builds may add fields, and earlier ones lack
-/// some.
+/// What a server tells a peer about itself. It travels as JSON, so later builds may add fields.
 #[derive(Clone, Debug, Hash, Serialize, Deserialize)]
 pub(super) struct Handshake {
     /// The sender's `identity.json`.
@@ -103,14 +102,11 @@ pub(super) struct Handshake {
     /// Why this server has just refused the receiver.
     pub(super) refusal: Option<String>,
     /// The index of the last log entry, for messages.
-    #[serde(default)]
-    pub(super) last: Option<u64>,
+    pub(super) last: u64,
     /// Present if the sender is new and may bootstrap a cluster. Holds the founders that the sender
     /// proposes, and is empty until it makes such an offer.
-    #[serde(default)]
     pub(super) offer: Option<Founders>,
-    /// A random id of the sender's process. `None` from earlier releases.
-    #[serde(default)]
+    /// A random id of the sender's process, which [`Handshake::new`] leaves to its caller.
     pub(super) process: Option<u64>,
     /// Set by the receiver if another server with the same id was connected when this arrived.
     #[serde(skip)]
@@ -124,8 +120,7 @@ impl Handshake {
     /// The handshake that a server sends. The caller adds the fields that describe its process.
     pub(super) fn new(stored: &Stored, disk: DiskSummary, offer: &Founders) -> Handshake {
         let mut sent = stored.clone();
-        // A new directory sends no roster, because earlier releases exit if any roster says that
-        // they were removed, even one from another cluster.
+        // A new directory sends no roster, because it does not speak for any cluster yet.
         if stored.is_new {
             sent.roster = None;
         }
@@ -135,7 +130,7 @@ impl Handshake {
             has_data: disk.has_data,
             address: None,
             refusal: None,
-            last: Some(disk.last),
+            last: disk.last,
             offer: (stored.is_new && disk.has_data).then(|| offer.clone()),
             process: None,
             is_duplicate: false,
@@ -151,7 +146,7 @@ impl Handshake {
             return stored.founders == theirs.founders;
         }
 
-        // In earlier releases, a directory without data may join any cluster.
+        // A directory of an earlier release has no founders. Without data, it may join any cluster.
         let directory_may_join = stored.founders.is_empty() && !has_data;
         let sender_may_join = theirs.founders.is_empty() && !self.has_data;
         stored.shares_a_directory_with(theirs) || directory_may_join || sender_may_join
@@ -159,12 +154,12 @@ impl Handshake {
 
     /// Whether the sender belongs to a cluster that may have executed requests.
     pub(super) fn is_from_used_cluster(&self) -> bool {
-        !self.stored.is_new && !self.last.is_some_and(|last| self.stored.is_first_index(last))
+        !self.stored.is_new && !self.stored.is_first_index(self.last)
     }
 
     /// The sender's log, as advice describes it.
     fn history(&self) -> History {
-        History { server: self.stored.id, last: self.last }
+        History { server: self.stored.id, last: Some(self.last) }
     }
 }
 

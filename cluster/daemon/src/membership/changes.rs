@@ -14,7 +14,7 @@ mod wish;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use labrpc::{CallError, ClientEnd};
+use labrpc::ClientEnd;
 use raft::consensus::ChangeRejected;
 use raft::membership::{Change, ChangeError};
 use raft::rpc::ChangeMembers;
@@ -109,7 +109,7 @@ impl Cluster {
             self.id.get_or_init(|| report.cluster_id);
         }
 
-        // A server without an id may merely run an earlier release.
+        // A server without an id may be new, or its directory may come from an earlier release.
         let is_foreign = |id: Option<u64>| id.is_some() && self.id.get() != Some(&id);
         let foreign = all.iter().filter(|(_, report)| is_foreign(report.cluster_id));
         let foreign_ids = foreign.filter_map(|(end, _)| end.server_id()).collect();
@@ -225,7 +225,7 @@ impl Cluster {
     ) -> Result<Submission, Problem> {
         // Both iterators are lazy, so no server is asked after the one that decides.
         let local = self.local.iter().map(|raft| raft.change_members(change, CHANGE_TIMEOUT));
-        let remote = others.iter().filter_map(|end| send_change(end, change, peers));
+        let remote = others.iter().filter_map(|end| end.call::<ChangeMembers>(change).ok());
         for outcome in local.chain(remote) {
             match outcome {
                 Ok(()) => return Ok(Submission::Committed),
@@ -237,30 +237,12 @@ impl Cluster {
                 Err(ChangeError::OlderBuild(number)) => {
                     return Err(Problem::OlderBuild(id_of(peers, number)));
                 }
-                // A follower of an older build judges by its own list, which may lag.
+                // A deposed leader judges by its own list, which may lag.
                 Err(ChangeError::NoMember(_) | ChangeError::Exists(_)) => {}
                 Err(_) => return Ok(Submission::Unconfirmed),
             }
         }
         Ok(Submission::Unconfirmed)
-    }
-}
-
-/// Requests a change from one server. `None` if it does not answer.
-fn send_change(
-    end: &ClientEnd,
-    change: &Change,
-    peers: &[Peer],
-) -> Option<Result<(), ChangeError>> {
-    match end.call::<ChangeMembers>(change) {
-        Ok(outcome) => Some(outcome),
-        Err(CallError::NoReply) => None,
-        // The server does not know this RPC.
-        Err(_) => {
-            let peer = peers.iter().find(|peer| Some(peer.id) == end.server_id());
-            let number = ServerId::new(peer.map_or(0, |peer| peer.number));
-            Some(Err(ChangeError::OlderBuild(number)))
-        }
     }
 }
 

@@ -43,7 +43,7 @@ impl Process {
         if !self.is_real {
             return usize::MAX;
         }
-        // Always allow the number that earlier releases accepted, whatever the file limit was.
+        // However low the file limit is, wire's default number of clients is allowed.
         (open_files() / FILES_PER_CLIENT).max(wire::Limits::default().clients)
     }
 }

@@ -44,7 +44,7 @@ impl Method for Part {
     type Reply = Result<Found, String>;
 }
 
-/// Asks whether a request for a new backup would have to wait. Earlier releases lack this RPC.
+/// Asks whether a request for a new backup would have to wait.
 #[derive(Debug)]
 pub(super) struct IsBusy;
 

@@ -33,8 +33,7 @@ impl Source<'_> {
     fn is_busy(&self) -> bool {
         match self {
             Source::Local(backups, _) => backups.is_busy(),
-            // The call fails on older releases, which lack this RPC. If the server is down instead,
-            // the request for a part will report that.
+            // If the server is down, the request for a part will report that.
             Source::Remote(end) => end.call::<IsBusy>(&()).unwrap_or(false),
         }
     }

@@ -63,7 +63,7 @@ impl Client {
     }
 
     /// Whether the current server, which has given this answer to `/health`, belongs to the
-    /// client's cluster. etcd and earlier releases do not name their cluster, and are accepted.
+    /// client's cluster. etcd does not name its cluster, and is accepted.
     fn is_in_own_cluster(&mut self, health: &Response) -> bool {
         let mut json = serde_json::from_slice::<Value>(&health.body).unwrap_or_default();
         let Some(field) = json.get_mut("cluster") else { return true };

@@ -99,7 +99,7 @@ impl ClusterDisks {
                 let capacity = match answer {
                     Ok(capacity) => capacity,
                     Err(CallError::NoReply) => NO_REPLY,
-                    Err(_) => UNKNOWN_CAPACITY, // an older build cannot answer
+                    Err(_) => UNKNOWN_CAPACITY,
                 };
                 reported.lock().insert(server, capacity);
             });

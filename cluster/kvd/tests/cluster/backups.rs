@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::fixed_ports::{Servers, TIMEOUT};
 
-/// The RPC with which every release fetches the parts of a backup. It is private in kvd, so it is
+/// The RPC with which a client fetches the parts of a backup. It is private in kvd, so it is
 /// repeated here, with the same names for its request and its reply.
 #[derive(Debug)]
 struct Part;

@@ -34,7 +34,7 @@ pub fn frame(kind: u8, call: u64, body: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Encodes a hello frame without flags, as early builds send it.
+/// Encodes a hello frame without flags.
 pub fn hello_frame(version: u16, from: u32, to: u32, cluster: &str) -> Vec<u8> {
     const NO_FLAGS: u64 = 0; // A hello has its flags in place of the call id.
 

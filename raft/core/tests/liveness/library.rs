@@ -1,8 +1,8 @@
 //! Rare cases in which safety or progress depends on small details, mostly around lost disks and
 //! membership changes.
 //!
-//! These tests are only for the library. Students may have taken that code from an earlier release,
-//! and their guide does not demand these details, so handouts lack this file.
+//! These tests are only for the library. The students' guide does not demand these details, so
+//! handouts lack this file.
 //!
 //! A server that has lost its disk is *recovering*: it counts towards no majority until the leader
 //! permits it to, in the `refill` field of a request. `Past::Member` means that a server has known

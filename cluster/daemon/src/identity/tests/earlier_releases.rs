@@ -10,7 +10,7 @@ use std::net::TcpListener;
 use super::fixture::Group;
 use crate::config::Settings;
 
-/// The previous release drops the founders when it writes the file, and sends none.
+/// The file of an early release has no founders, even if a later one had written it before.
 #[test]
 fn directories_survive_a_downgrade_and_an_upgrade() {
     let mut group = Group::with_data();

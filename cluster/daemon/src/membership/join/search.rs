@@ -230,13 +230,10 @@ impl Search<'_> {
         cluster_id: ClusterDigest,
         saved: Option<SavedMembers<'_>>,
     ) -> anyhow::Result<Addresses> {
-        let is_up_to_date = |report: &Report| match saved {
-            Some(saved) => !saved.is_newer_than(report),
-            None => report.has_changed,
+        let is_up_to_date = |report: &Report| {
+            report.has_changed && saved.is_none_or(|saved| !saved.is_newer_than(report))
         };
-        // Older builds never set `has_changed`, but they occur only in a cluster without an id.
-        let is_from_log = |report: &Report| report.has_changed || cluster_id.is_none();
-        let report = self.ask(&known, Some(cluster_id))?.filter(is_up_to_date).filter(is_from_log);
+        let report = self.ask(&known, Some(cluster_id))?.filter(is_up_to_date);
 
         let mut newer = report.map_or_else(Vec::new, |report| report.committed);
         // Addresses that the operator has set with the command `members` override the log's.

@@ -29,7 +29,7 @@ fn force_elections_until_leader(cluster: &mut Cluster, wanted: u8) {
     });
 }
 
-/// The client is a bare clerk, as in programs of earlier releases, and never learns an address.
+/// The client is a bare clerk, which never learns an address.
 #[test]
 fn a_client_with_an_outdated_list_reaches_a_leader_that_it_does_not_know() {
     simulate(PLAIN, |cluster| {
