@@ -8,8 +8,7 @@ use crc32fast::hash;
 use labrpc::Network;
 use labrt::{Persister, sleep};
 use raft::rpc::AppendEntries;
-use raft::types::LogPosition;
-use raft::{ApplyMsg, Command, Index, Options, ProposeError, Raft, Term, Tuning};
+use raft::{ApplyMsg, Command, Index, LogPosition, Options, ProposeError, Raft, Term, Tuning};
 
 use crate::support::{
     ANY_SEED, Follower, T1, append_args, await_commit, commit, connect_to_peers, new_disk,

@@ -11,8 +11,7 @@ use labrpc::{Network, Server};
 use labrt::Persister;
 use raft::messages::{AppendEntriesArgs, InstallSnapshotArgs};
 use raft::rpc::{AppendEntries, InstallSnapshot};
-use raft::types::{LogPosition, Snapshot};
-use raft::{Index, Options, Raft, ServerId, Term, Tuning};
+use raft::{Index, LogPosition, Options, Raft, ServerId, Snapshot, Term, Tuning};
 
 use crate::support::{
     ANY_SEED, Follower, T1, T2, T3, T4, append_args, connect, position, simulate,

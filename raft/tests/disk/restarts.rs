@@ -7,8 +7,7 @@
 use labrpc::Group;
 use labrt::channel::Receiver;
 use labrt::{Persister, Record, Write};
-use raft::types::{Entry, LogPosition};
-use raft::{ApplyMsg, Error, Index, Options, Raft, Tuning, offline};
+use raft::{ApplyMsg, Entry, Error, Index, LogPosition, Options, Raft, Tuning, offline};
 
 use crate::handles::directory_of_voters;
 use crate::support::{

@@ -7,8 +7,7 @@ use labrpc::Group;
 use labrt::{Node, Persister, TornWrite, WriteError, sleep};
 use raft::messages::{RequestVoteArgs, VoteKind};
 use raft::rpc::RequestVote;
-use raft::types::LogPosition;
-use raft::{Error, Index, Options, ProposeError, Raft, ReadError, ServerId, Tuning};
+use raft::{Error, Index, LogPosition, Options, ProposeError, Raft, ReadError, ServerId, Tuning};
 
 use crate::hosts::{self, Identity, try_commit, try_start};
 use crate::support::{

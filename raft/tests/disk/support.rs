@@ -11,8 +11,10 @@ use labrt::channel::Receiver;
 use labrt::sim::{self, Config};
 use labrt::{Persister, sleep};
 use raft::messages::{AppendEntriesArgs, AppendOutcome, InstallSnapshotArgs};
-use raft::types::{Entry, LogPosition, Snapshot};
-use raft::{ApplyMsg, Command, Error, Index, Options, Raft, ServerId, Term, Tuning};
+use raft::{
+    ApplyMsg, Command, Entry, Error, Index, LogPosition, Options, Raft, ServerId, Snapshot, Term,
+    Tuning,
+};
 
 /// The seed of the tests that do not depend on a particular schedule.
 pub const ANY_SEED: u64 = 1;

@@ -12,8 +12,7 @@ use labrt::channel::Receiver;
 use labrt::{Content, Medium, Persister, Write, WriteError, sleep};
 use raft::messages::{AppendEntriesArgs, InstallSnapshotArgs};
 use raft::rpc::{AppendEntries, InstallSnapshot};
-use raft::types::{Entry, LogPosition, Snapshot};
-use raft::{ApplyMsg, Index, Options, Raft, Term, Tuning};
+use raft::{ApplyMsg, Entry, Index, LogPosition, Options, Raft, Snapshot, Term, Tuning};
 use tester::{assert_eq, lab_test};
 
 use crate::group::{id, without_pauses};

@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use jobs::machine::{Jobs, MAX_BODY_BYTES, Query, Reply, Request};
-use labrpc::servers::NEVER;
+use labrpc::NEVER;
 use rsm::queries::Queries as _;
 use rsm::timed::LogTime;
 use tester::{assert_eq, lab_test};

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use jobs::machine::{Query, Reply, Request};
-use labrpc::servers::NEVER;
+use labrpc::NEVER;
 use labrt::sleep;
 use tester::{assert_eq, lab_test};
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jobs::machine::{Jobs, Query, Request};
-use labrpc::servers::NEVER;
+use labrpc::NEVER;
 use labrt::future::block_on;
 use labrt::{Instant, Mutex};
 use rsm::exactly_once::{CallError, Clerk};
