@@ -4,6 +4,10 @@
 //!
 //! The session is locked only to encrypt or decrypt in memory, and never while waiting for the
 //! socket. Otherwise a reader that waits for data would block the writer.
+//!
+//! Neither side sends or expects TLS's `close_notify`. It guards against a truncated message, but
+//! every frame states its length, and a call without its whole reply fails. So any thread can end a
+//! connection by shutting down the socket, even while the writer is blocked within a record.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::Shutdown;
