@@ -131,10 +131,10 @@ pub use recorder::{Call, Client, Heard, Recorder};
 pub use sequential::{check_monotonic_reads, check_read_your_writes, check_sequential};
 
 // Items that only other crates of this workspace need.
+#[doc(hidden)] // for the command
+pub use explain::explain_only;
 #[doc(hidden)] // for tester
 pub use explain::explain_within;
-#[doc(hidden)] // for the command
-pub use explain::{explain_only, explain_with_failed};
 #[doc(hidden)] // for porcupine::formats
 pub use history::unused_clients;
 #[doc(hidden)] // for the models of porcupine::workloads

@@ -71,7 +71,7 @@ pub fn make_program() -> Option<String> {
 /// Whether this is the full workspace, whose Makefile has all commands of the labs. A handout or a
 /// service in one of its directories is a workspace of its own.
 #[must_use]
-pub fn has_makefile() -> bool {
+pub(crate) fn has_makefile() -> bool {
     let here = std::env::current_dir().unwrap_or_default();
     let workspace = here.ancestors().find(|folder| folder.join("Cargo.lock").is_file());
     // Any project may have a Makefile, so look for a file that only the full workspace has.

@@ -159,7 +159,7 @@ impl Cluster {
     }
 
     /// The list of one server. `None` if it does not answer.
-    pub fn list_of(&self, id: u32) -> Option<Vec<Peer>> {
+    pub(crate) fn list_of(&self, id: u32) -> Option<Vec<Peer>> {
         fetch_members(self.others.iter().find(|end| end.server_id() == Some(id))?)
     }
 

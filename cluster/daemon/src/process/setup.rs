@@ -17,7 +17,7 @@ const OWN_FILES: usize = 400;
 /// limit for open files as far as the system allows, and makes the allocator return freed memory to
 /// the system. Returns the limit for open files. Call it first in `main`, because it may execute
 /// the program again.
-pub fn prepare_process() -> usize {
+pub(crate) fn prepare_process() -> usize {
     return_freed_memory();
     keep_ignoring_hangups();
     rustix::process::umask(Mode::RWXG | Mode::RWXO);

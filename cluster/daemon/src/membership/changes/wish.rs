@@ -63,7 +63,7 @@ fn describe_lag(entries: usize) -> String {
 
 impl Wish {
     /// Whether the members already reflect this change.
-    pub fn is_true(&self, peers: &[Peer]) -> bool {
+    pub(crate) fn is_true(&self, peers: &[Peer]) -> bool {
         peers.iter().any(|peer| match self {
             Wish::Add { id, address } => {
                 peer.is_member() && id.is_none_or(|id| id == peer.id) && peer.address == *address

@@ -110,7 +110,7 @@ impl Page {
     }
 
     /// Adds a metric that has one sample for each peer.
-    pub fn by_peer(
+    pub(crate) fn by_peer(
         &mut self,
         name: &str,
         kind: &str,
