@@ -3,7 +3,9 @@
 
 mod message;
 
-pub(crate) use self::message::{first_quoted, has_field, mask_strings, shortened, unescaped};
+pub(crate) use self::message::{
+    first_quoted, has_field, mask_strings, numeric_fields, shortened, unescaped,
+};
 
 /// The text with escaped control characters, and with spaces instead of line feeds. Users' keys,
 /// values and titles must not be able to control the terminal or forge a line.

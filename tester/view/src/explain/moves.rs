@@ -10,6 +10,15 @@
 //! operator to G2: Move {"k"}       a step of the report
 //! clerk 0: get(k) returns old      the illegal operation
 //! ```
+//!
+//! A call that names no key, such as a commit message, is a step too, unless its first number shows
+//! that it is about the shard or the transaction of other keys:
+//!
+//! ```text
+//! operator to G1: Prepare {tx: 7, key: "k"}     a step
+//! operator to G1: Commit {tx: 7}                a step
+//! operator to G1: Commit {tx: 8}                left out
+//! ```
 
 use std::collections::BTreeSet;
 
@@ -17,6 +26,7 @@ use super::Draft;
 use super::Weight::Essential;
 use super::contradiction::SEARCH_DEPTH;
 use super::draft::MAX_STEPS_WITH_MOVES;
+use crate::text::{first_quoted, numeric_fields};
 use crate::time::Nanos;
 use crate::timeline::{Call, Lane, Operation};
 
@@ -48,15 +58,20 @@ impl<'a> Draft<'a> {
 
     /// The last few moves before `since` and all later ones, with the most important at the end.
     fn ranked_moves(&self, illegal: &Operation, since: Nanos) -> Vec<&'a Call> {
-        let mut moves = self.executed_operator_calls();
+        let calls = self.executed_operator_calls();
+        let mut moves = calls.clone();
+        let mut keyless_calls = Vec::new();
         if let Some(key) = self.quoted_key(illegal)
             && self.are_keys_visible(&moves, illegal)
         {
             moves.retain(|call| self.request_and_reply(call).contains(&key));
+            keyless_calls = self.keyless_calls_related_to(&moves, &calls);
         }
 
         let earlier = moves.partition_point(|call| call.sent < since);
         moves.drain(..earlier.saturating_sub(EARLIER_MOVES));
+        let start = moves.first().map_or(since, |first| first.sent.min(since));
+        moves.extend(keyless_calls.into_iter().filter(|call| call.sent >= start));
 
         // Prefer the latest, and above all the copies of requests that the test has delayed. Those
         // come from a client without a label such as `operator 1`.
@@ -65,6 +80,25 @@ impl<'a> Draft<'a> {
             (may_be_delayed_copy, call.sent)
         });
         moves
+    }
+
+    /// Those of all `calls` that name no key, and that may belong to the `moves` of one key.
+    fn keyless_calls_related_to(&self, moves: &[&Call], calls: &[&'a Call]) -> Vec<&'a Call> {
+        let (mut keyless_calls, calls_with_keys): (Vec<&Call>, Vec<&Call>) =
+            calls.iter().partition(|call| first_quoted(&self.request_and_reply(call)).is_none());
+
+        let fields_of = |call: &&Call| numeric_fields(self.timeline.request_text(call));
+        let fields_of_moves: BTreeSet<String> = moves.iter().flat_map(fields_of).collect();
+        let comparable_names: BTreeSet<String> =
+            calls_with_keys.iter().flat_map(fields_of).map(|field| field_name(&field)).collect();
+
+        keyless_calls.retain(|call| {
+            fields_of(call).first().is_none_or(|subject| {
+                fields_of_moves.contains(subject)
+                    || !comparable_names.contains(&field_name(subject))
+            })
+        });
+        keyless_calls
     }
 
     /// The updates of operators that a leader has handled, without their retries.
@@ -112,4 +146,9 @@ impl<'a> Draft<'a> {
             None => operation.key.map(|key| format!("{:?}", &texts[key])),
         }
     }
+}
+
+/// The `tx` of `tx: 7`. It is empty for a number without a name.
+fn field_name(field: &str) -> String {
+    field.split_once(':').map_or("", |(name, _value)| name).to_owned()
 }

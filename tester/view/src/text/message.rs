@@ -37,6 +37,18 @@ pub(crate) fn has_field(message: &str, field: &str) -> bool {
     false
 }
 
+/// The numbers in a message, each with the name of its field if it has one: `tx: 7` and `5` for
+/// `Prepare {tx: 7, write: Set("a", 5)}`.
+pub(crate) fn numeric_fields(message: &str) -> Vec<String> {
+    let structure = mask_strings(message);
+    let parts = structure.split(['{', '[', '(', ',', ')', ']', '}']).map(str::trim);
+    let is_numeric = |part: &&str| {
+        let value = part.rsplit(' ').next().unwrap_or_default();
+        value.starts_with(|c: char| c.is_ascii_digit())
+    };
+    parts.filter(is_numeric).map(str::to_owned).collect()
+}
+
 /// The content of the first quoted string, still escaped: `a\"b` for `Get("a\"b")`.
 pub(crate) fn first_quoted(message: &str) -> Option<&str> {
     let structure = mask_strings(message);

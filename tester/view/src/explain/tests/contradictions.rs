@@ -140,16 +140,17 @@ fn opening_a_session_is_no_attempt_of_a_write() {
     with_first_call("Open ()").assert_omits("Done(23)");
 }
 
-/// An operator sends these `moves` to two groups, between two Gets of `k` that contradict each
-/// other. The history also has the key `j`. Returns the moves that the story shows.
-fn shown_moves(moves: [&str; 2]) -> Vec<&str> {
+/// An operator sends up to three `moves` to two groups, between two Gets of `k` that contradict
+/// each other. The history also has the key `j`. Returns the moves that the story shows.
+fn shown_moves<const N: usize>(moves: [&str; N]) -> Vec<&str> {
     let mut trace = Trace::with_client();
     for (node, group) in [(S0, 0), (S1, 1)] {
         trace.declare(node, Member::Server { group, server: 0 });
         trace.show(0, node, leader(1));
     }
-    trace.send(3 * SECOND, CLIENT, S0, moves[0]).reply("ok");
-    trace.send(4 * SECOND, CLIENT, S1, moves[1]).reply("ok");
+    for ((second, server), request) in (3..).zip([S0, S1, S0]).zip(moves) {
+        trace.send(second * SECOND, CLIENT, server, request).reply("ok");
+    }
 
     let other_key = Op { key: "j".to_owned(), ..operation("get", 0..1) };
     let ops = vec![other_key, operation("get", 1..2), operation("get", 6..7)];
@@ -161,7 +162,24 @@ fn shown_moves(moves: [&str; 2]) -> Vec<&str> {
 #[test]
 fn moves_of_other_keys_are_left_out() {
     assert_eq!(shown_moves([r#"Move {"j"}"#, r#"Move {"k"}"#]), [r#"Move {"k"}"#]);
-    assert!(shown_moves([r#"Move {"j"}"#, "Move {empty}"]).is_empty());
+    assert!(shown_moves([r#"Move {shard: 1, "j"}"#, "Move {shard: 2}"]).is_empty());
+}
+
+/// If a coordinator sends its decision before it has logged it, that message is the bug.
+#[test]
+fn a_commit_message_is_shown_unless_it_ends_another_transaction() {
+    for calls in [
+        [r#"Prepare(71, [Debit("k", 5)])"#, "Finish(71, Committed)", "Finish(72, Aborted)"],
+        [r#"Prepare {key: "k", tx: 71}"#, "Commit {tx: 71}", "Commit {tx: 72}"],
+    ] {
+        assert_eq!(shown_moves(calls), calls[..2]);
+    }
+}
+
+#[test]
+fn a_call_without_a_key_is_shown_if_nothing_rules_it_out() {
+    let calls = [r#"Prepare {tx: 71, key: "k"}"#, "Commit {epoch: 3}", "Unlock {all}"];
+    assert_eq!(shown_moves(calls), calls);
 }
 
 #[test]
