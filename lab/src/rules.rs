@@ -25,10 +25,11 @@ mod tokens;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use proc_macro2::TokenStream;
 use serde::{Deserialize, Serialize};
+use walkdir::{DirEntry, WalkDir};
 
 use declarations::Declarations;
 
@@ -135,11 +136,9 @@ impl fmt::Display for Finding {
 pub fn files(root: &Path) -> Option<BTreeMap<String, String>> {
     let editable = fs::read_to_string(root.join(EDITABLE)).ok()?;
     let mut files = BTreeMap::new();
-    let mut pending: Vec<PathBuf> = editable.lines().map(|path| root.join(path)).collect();
-    while let Some(path) = pending.pop() {
-        if let Ok(entries) = fs::read_dir(&path) {
-            pending.extend(entries.flatten().map(|entry| entry.path()));
-        } else if is_rust_source(&path)
+    let walks = editable.lines().flat_map(|path| WalkDir::new(root.join(path)).follow_links(true));
+    for path in walks.flatten().map(DirEntry::into_path) {
+        if is_rust_source(&path)
             && let Ok(source) = fs::read(&path)
         {
             let name = path.strip_prefix(root).unwrap_or(&path).display().to_string();
@@ -163,8 +162,7 @@ pub fn search(files: &BTreeMap<String, String>) -> Vec<Finding> {
     let mut declarations = Declarations::default();
     let mut parsed = Vec::new();
     for (file, source) in files {
-        let without_byte_order_mark = source.trim_start_matches('\u{feff}');
-        match without_byte_order_mark.parse::<TokenStream>().map(Vec::from_iter) {
+        match source.parse::<TokenStream>().map(Vec::from_iter) {
             Ok(tokens) => {
                 declarations.add_file(&tokens);
                 parsed.push((file, tokens));

@@ -15,6 +15,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, bail};
+use heck::ToUpperCamelCase as _;
 
 use crate::binaries::{cargo, workspace};
 use crate::options::{POSITIONAL, typed, under_make};
@@ -97,7 +98,7 @@ fn write_service(folder: &Path, name: &str, root: &Path, template: &Template) ->
         bail!("{}: {problem}", typed(option, name));
     }
 
-    let written = template.write_renamed(folder, name, &name::camel_case(name));
+    let written = template.write_renamed(folder, name, &name.to_upper_camel_case());
     if written.is_err() {
         // The folder is new, so it holds nothing of the user's.
         let _ = fs::remove_dir_all(folder);

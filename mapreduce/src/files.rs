@@ -7,6 +7,8 @@ use std::fs;
 use std::io::{Error, ErrorKind, Result, Write as _};
 use std::path::{Path, PathBuf};
 
+use encoding_rs::{Encoding, UTF_8};
+
 /// Files that all workers can read and write. The functions return the errors of the device, and
 /// `NotFound` if there is no such file.
 pub trait Files: Send + Sync {
@@ -30,7 +32,7 @@ pub struct Directory(pub PathBuf);
 impl Files for Directory {
     fn read(&self, name: &str) -> Result<String> {
         fs::read(self.0.join(name))
-            .and_then(decode_text)
+            .and_then(|bytes| decode_text(&bytes))
             .map_err(|error| with_file_name(name, &error))
     }
 
@@ -49,38 +51,23 @@ fn write_and_sync(path: &Path, content: &str) -> Result<()> {
     file.sync_all()
 }
 
-/// Decodes a file as UTF-16 if it begins with a byte order mark, and as UTF-8 otherwise.
-fn decode_text(bytes: Vec<u8>) -> Result<String> {
-    match &bytes[..] {
-        [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
-        _ => decode_utf8(bytes),
+/// Decodes UTF-8, or UTF-16 with a byte order mark. For UTF-8, the error names the line.
+fn decode_text(bytes: &[u8]) -> Result<String> {
+    let (text, encoding, is_malformed) = UTF_8.decode(bytes);
+    if !is_malformed {
+        return Ok(text.into_owned());
     }
-}
-
-/// Decodes UTF-8. The error names the first invalid line.
-fn decode_utf8(bytes: Vec<u8>) -> Result<String> {
-    String::from_utf8(bytes).map_err(|error| {
-        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let line = 1 + valid.iter().filter(|&&byte| byte == b'\n').count();
-        let problem = format!(
-            "line {line} is not UTF-8: unpack the file, or convert it, for example with \
-             iconv -f latin1 -t utf-8"
-        );
-        Error::new(ErrorKind::InvalidData, problem)
-    })
-}
-
-/// Decodes UTF-16 in the byte order that `to_code_unit` reads.
-fn decode_utf16(bytes: &[u8], to_code_unit: fn([u8; 2]) -> u16) -> Result<String> {
-    let damaged = || Error::new(ErrorKind::InvalidData, "it begins like UTF-16, but is damaged");
-
-    let (pairs, odd_byte) = bytes.as_chunks();
-    if !odd_byte.is_empty() {
-        return Err(damaged());
+    if encoding != UTF_8 {
+        return Err(Error::new(ErrorKind::InvalidData, "it begins like UTF-16, but is damaged"));
     }
-    let code_units = pairs.iter().copied().map(to_code_unit);
-    char::decode_utf16(code_units).map(|character| character.map_err(|_| damaged())).collect()
+
+    let valid = &bytes[..Encoding::utf8_valid_up_to(bytes)];
+    let line = 1 + valid.iter().filter(|&&byte| byte == b'\n').count();
+    let problem = format!(
+        "line {line} is not UTF-8: unpack the file, or convert it, for example with \
+         iconv -f latin1 -t utf-8"
+    );
+    Err(Error::new(ErrorKind::InvalidData, problem))
 }
 
 /// Adds the name of the file to an error, which the operating system leaves out.

@@ -252,8 +252,7 @@ fn append_to_history(path: &Path, measurement: &Measurement) -> Result<()> {
 /// Writes the history as a page, with this measurement at its end.
 fn write_page(mut history: Vec<Measurement>, current: Measurement) -> Result<PathBuf> {
     history.push(current);
-    // The data is embedded in a script element, which a `<` could close.
-    let data = serde_json::to_string(&history)?.replace('<', "\\u003c");
+    let data = view::page::json_for_script(&serde_json::to_string(&history)?);
     let page = include_str!("bench.html").replace("[/* measurements */]", &data);
     let folder = runner::runs_folder();
     std::fs::create_dir_all(&folder)?;

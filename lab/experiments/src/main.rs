@@ -223,17 +223,11 @@ fn find_discrepancy(experiment: &Experiment, correct: &Story, changed: &Story) -
 /// Breaks a line between words. The continuation is indented further than its beginning.
 fn wrapped(line: &str) -> String {
     let indent = " ".repeat(line.len() - line.trim_start().len() + 3);
-    let mut text = String::new();
-    let mut column = 0;
-    for word in line.split_inclusive(' ') {
-        if column > indent.len() && column + word.trim_end().chars().count() > WIDTH {
-            text = format!("{}\n{indent}", text.trim_end());
-            column = indent.len();
-        }
-        text.push_str(word);
-        column += word.chars().count();
-    }
-    text
+    let options = textwrap::Options::new(WIDTH)
+        .subsequent_indent(&indent)
+        .break_words(false)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation);
+    textwrap::fill(line, options)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use indicatif::{HumanDuration, ProgressBar, ProgressFinish, ProgressStyle};
 use labrt::Instant;
 
 /// How often the status line is redrawn on a terminal.
@@ -74,7 +74,7 @@ impl Progress {
         self.last_shown = labrt::now();
 
         let rate = done as f64 / self.started.elapsed().as_secs_f64().max(1e-3);
-        let left = format_duration(seconds_left);
+        let left = HumanDuration(Duration::from_secs(seconds_left.round() as u64));
         let failures = if failed > 0 { format!(", {failed} FAILED") } else { String::new() };
         let line =
             format!("{done} of {} runs, {rate:.0}/s, {left} left{failures}", self.total_runs);
@@ -93,14 +93,5 @@ impl Progress {
     /// Removes the line from the terminal.
     pub fn finish(&self) {
         self.line.0.finish_and_clear();
-    }
-}
-
-fn format_duration(seconds: f64) -> String {
-    let seconds = seconds.round() as u64;
-    match (seconds / 3600, seconds / 60 % 60, seconds % 60) {
-        (0, 0, s) => format!("{s} s"),
-        (0, m, s) => format!("{m}:{s:02} min"),
-        (h, m, _) => format!("{h}:{m:02} h"),
     }
 }

@@ -13,6 +13,11 @@ fn broken_rules(source: &str) -> Vec<Rule> {
     findings(source).into_iter().map(|finding| finding.rule).collect()
 }
 
+#[test]
+fn a_byte_order_mark_hides_nothing() {
+    assert_eq!(broken_rules("\u{feff}use std::fs;"), broken_rules("use std::fs;"));
+}
+
 /// Each line resembles a violation without being one. There are forbidden words in comments and
 /// strings, harmless items of restricted modules, variables named like modules, a `#[path]` within
 /// the submission, environment variables for debugging, and macros that build no forbidden name.

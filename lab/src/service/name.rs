@@ -6,6 +6,7 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use heck::ToUpperCamelCase as _;
 
 use super::template::{Template, read_text};
 use crate::{binaries, parts};
@@ -38,24 +39,11 @@ pub fn check(name: &str, root: &Path, template: &Template) -> Result<()> {
         "a crate of this name already exists"
     );
 
-    let type_name = camel_case(name);
+    let type_name = name.to_upper_camel_case();
     let collides = !HARMLESS_NAMES.contains(&type_name.as_str())
         && template.files.values().any(|text| uses_unqualified(text, &type_name));
     ensure!(!collides, "the template already uses {type_name}: choose another name");
     Ok(())
-}
-
-/// Turns `chat_room` into `ChatRoom`.
-pub fn camel_case(name: &str) -> String {
-    let mut type_name = String::new();
-    for word in name.split('_') {
-        let mut letters = word.chars();
-        if let Some(first) = letters.next() {
-            type_name.push(first.to_ascii_uppercase());
-            type_name.extend(letters);
-        }
-    }
-    type_name
 }
 
 fn is_well_formed(name: &str) -> bool {

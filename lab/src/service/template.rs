@@ -8,6 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
+use walkdir::{DirEntry, WalkDir};
 
 /// The name of the template's crate and of its server program.
 pub const CRATE_NAME: &str = "tally";
@@ -26,20 +27,14 @@ impl Template {
     pub fn read(root: &Path) -> Result<Template> {
         let folder = folder(root);
         let mut files = BTreeMap::new();
-        let mut unvisited = vec![PathBuf::new()];
-        while let Some(relative) = unvisited.pop() {
-            let path = folder.join(&relative);
+        // Editors and macOS leave hidden files, which need not be text.
+        let is_visible = |entry: &DirEntry| !entry.file_name().to_string_lossy().starts_with('.');
+        let walk = WalkDir::new(&folder).follow_links(true).into_iter();
+        for entry in walk.filter_entry(is_visible) {
+            let path = entry?.into_path();
             if !path.is_dir() {
-                files.insert(relative, strip_template_only(&read_text(&path)?));
-                continue;
-            }
-
-            for entry in fs::read_dir(&path).with_context(|| path.display().to_string())? {
-                // Editors and macOS leave hidden files, which need not be text.
-                let name = entry?.file_name();
-                if !name.to_string_lossy().starts_with('.') {
-                    unvisited.push(relative.join(name));
-                }
+                let text = strip_template_only(&read_text(&path)?);
+                files.insert(path.strip_prefix(&folder)?.to_owned(), text);
             }
         }
         Ok(Template { files })

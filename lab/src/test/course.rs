@@ -79,7 +79,6 @@ pub(crate) fn position(name: &str) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use std::fs;
-    use std::path::PathBuf;
 
     use super::*;
 
@@ -115,17 +114,9 @@ mod tests {
     fn sources_of_lab_tests() -> String {
         let root = crate::binaries::workspace().unwrap();
         let packages = crate::parts::PARTS.iter().flat_map(|part| part.packages);
-        let mut pending: Vec<PathBuf> =
-            packages.map(|name| root.join(name).join("tests")).collect();
-        pending.dedup();
-        let mut sources = String::new();
-        while let Some(path) = pending.pop() {
-            match fs::read_dir(&path) {
-                Ok(entries) => pending.extend(entries.map(|entry| entry.unwrap().path())),
-                Err(_) => sources += &fs::read_to_string(path).unwrap_or_default(),
-            }
-        }
-        sources
+        let entries =
+            packages.flat_map(|name| walkdir::WalkDir::new(root.join(name).join("tests")));
+        entries.flatten().filter_map(|entry| fs::read_to_string(entry.path()).ok()).collect()
     }
 
     #[test]

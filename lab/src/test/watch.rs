@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result};
 use clap::CommandFactory as _;
+use walkdir::{DirEntry, WalkDir};
 
 use crate::binaries::root;
 use crate::cli::cargo_syntax;
@@ -65,20 +66,16 @@ fn checked_command_line(mut arguments: Vec<OsString>) -> Result<Vec<OsString>> {
 
 /// The latest change to a source file below `folder`.
 fn latest_change(folder: &Path) -> Option<Change> {
-    let entries = std::fs::read_dir(folder).ok()?.flatten();
-    entries.filter_map(|entry| latest_change_of_entry(entry.path())).max()
+    let walk = WalkDir::new(folder).min_depth(1).follow_links(true).into_iter();
+    walk.filter_entry(|entry| !is_hidden_or_built(entry))
+        .flatten()
+        .map(DirEntry::into_path)
+        .filter(|path| path.extension().is_some_and(|ending| ending == "rs" || ending == "toml"))
+        .filter_map(|path| Some(Change { time: modified(&path)?, path }))
+        .max()
 }
 
-/// The same for a file or a subdirectory. Build folders and hidden entries are left out.
-fn latest_change_of_entry(path: PathBuf) -> Option<Change> {
-    let name = path.file_name()?.to_string_lossy().into_owned();
-    if name.starts_with('.') || name == "target" {
-        None
-    } else if path.is_dir() {
-        latest_change(&path)
-    } else if name.ends_with(".rs") || name.ends_with(".toml") {
-        Some(Change { time: modified(&path)?, path })
-    } else {
-        None
-    }
+fn is_hidden_or_built(entry: &DirEntry) -> bool {
+    let name = entry.file_name().to_string_lossy();
+    name.starts_with('.') || name == "target"
 }

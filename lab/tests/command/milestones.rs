@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Output;
 
 use super::{ERROR, FAIL, PASS, assert_result, lab, text, this_binary};
@@ -74,16 +74,12 @@ fn root() -> &'static Path {
 
 /// The names of the functions in the tests of lab 3 that learners get.
 fn functions_of_lab_3() -> BTreeSet<String> {
-    let mut pending: Vec<PathBuf> = vec![root().join("raft/tests/lab")];
+    let walk = walkdir::WalkDir::new(root().join("raft/tests/lab")).into_iter();
     let mut names = BTreeSet::new();
-    while let Some(path) = pending.pop() {
-        if path.is_file() {
-            let source = fs::read_to_string(path).unwrap_or_default();
-            let functions = source.split("fn ").skip(1).filter_map(|rest| rest.split_once('('));
-            names.extend(functions.map(|(name, _)| name.to_owned()));
-        } else if !path.ends_with("library") {
-            pending.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
-        }
+    for entry in walk.filter_entry(|entry| entry.file_name() != "library") {
+        let source = fs::read_to_string(entry.unwrap().path()).unwrap_or_default();
+        let functions = source.split("fn ").skip(1).filter_map(|rest| rest.split_once('('));
+        names.extend(functions.map(|(name, _)| name.to_owned()));
     }
     names
 }

@@ -7,7 +7,6 @@
 //! 0 :invoke …                             history.txt
 //! ```
 
-use super::packed::to_utf8;
 use super::{Format, jepsen};
 
 impl Format {
@@ -15,10 +14,8 @@ impl Format {
     ///
     /// `None` if no format matches.
     pub fn detect(beginning: &[u8]) -> Option<Format> {
-        let mut bytes = Vec::new();
         // The text may end in the middle of a character.
-        let _ = to_utf8(beginning).ok()?.read_to_end(&mut bytes);
-        let text = String::from_utf8_lossy(&bytes);
+        let (text, _encoding, _is_malformed) = encoding_rs::UTF_8.decode(beginning);
         if text.trim_start().is_empty() {
             return None;
         }

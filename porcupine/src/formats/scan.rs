@@ -7,7 +7,8 @@
 use std::io::BufRead;
 
 use super::error::not_a;
-use super::packed::to_utf8;
+use encoding_rs::{Encoding, UTF_8};
+
 use super::{Error, Problem};
 
 /// What to do with bytes that are not UTF-8.
@@ -18,27 +19,25 @@ pub(super) enum InvalidUtf8 {
     Replace,
 }
 
-/// Reads the whole input as text.
-pub(super) fn read_text(from: impl BufRead, on_invalid: InvalidUtf8) -> Result<String, Error> {
+/// Reads the whole input as text: UTF-8, or UTF-16 with a byte order mark.
+pub(super) fn read_text(mut from: impl BufRead, on_invalid: InvalidUtf8) -> Result<String, Error> {
     let mut bytes = Vec::new();
-    let unreadable = |source| Error::Unreadable { line: 1, source };
-    to_utf8(from).map_err(unreadable)?.read_to_end(&mut bytes).map_err(unreadable)?;
+    from.read_to_end(&mut bytes).map_err(|source| Error::Unreadable { line: 1, source })?;
 
-    let text = match String::from_utf8(bytes) {
-        Ok(text) => text,
-        Err(error) if on_invalid == InvalidUtf8::Replace => {
-            String::from_utf8_lossy(error.as_bytes()).into_owned()
-        }
-        Err(error) => {
-            let line = 1 + count_newlines(&error.as_bytes()[..error.utf8_error().valid_up_to()]);
-            return Err(Error::at(line, Problem::Syntax("it is not UTF-8".into())));
-        }
-    };
+    let (text, encoding, is_malformed) = UTF_8.decode(&bytes);
+    if is_malformed && encoding != UTF_8 {
+        let problem = "the file begins like UTF-16, but is damaged";
+        return Err(Error::at(1, Problem::Syntax(problem.into())));
+    }
+    if is_malformed && on_invalid == InvalidUtf8::Reject {
+        let line = 1 + count_newlines(&bytes[..Encoding::utf8_valid_up_to(&bytes)]);
+        return Err(Error::at(line, Problem::Syntax("it is not UTF-8".into())));
+    }
 
     // A lone carriage return also ends a line, so that the text after it is not lost.
     let has_lone_return =
         text.match_indices('\r').any(|(offset, _)| !text[offset + 1..].starts_with('\n'));
-    Ok(if has_lone_return { text.replace("\r\n", "\n").replace('\r', "\n") } else { text })
+    Ok(if has_lone_return { text.replace("\r\n", "\n").replace('\r', "\n") } else { text.into() })
 }
 
 pub(super) fn count_newlines(text: impl AsRef<[u8]>) -> u32 {

@@ -26,15 +26,12 @@ fn unpacked(bytes: &[u8]) -> std::io::Result<String> {
 }
 
 #[test]
-fn compressed_and_utf16_input_is_unpacked() {
+fn compressed_input_is_unpacked() {
     let text = long_text();
     let gzip = gzipped(&text);
     let zstd = zstd_compressed(&text);
     let padded = [&gzip[..], &[0; 700]].concat();
-    let utf16: Vec<u8> =
-        "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_be_bytes).collect();
-    let utf8_with_bom = format!("\u{feff}{text}").into_bytes();
-    for bytes in [text.clone().into_bytes(), gzip, zstd, padded, utf16, utf8_with_bom] {
+    for bytes in [text.clone().into_bytes(), gzip, zstd, padded] {
         assert!(unpacked(&bytes).unwrap() == text);
     }
 }
@@ -94,12 +91,16 @@ fn gzip_may_be_padded_with_zeros() {
 }
 
 #[test]
-fn utf16_is_read_with_or_without_a_byte_order_mark() {
-    for text in [AWKWARD_VALUE.to_owned(), format!("\u{feff}{AWKWARD_VALUE}")] {
-        for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
-            let bytes: Vec<u8> = text.encode_utf16().flat_map(to_bytes).collect();
-            porcupine(&["check", &write_file("wide.jsonl", &bytes)]).passes();
-        }
+fn utf16_is_read_if_it_has_a_byte_order_mark_and_is_intact() {
+    let check_bytes = |bytes: &[u8]| porcupine(&["check", &write_file("wide.jsonl", bytes)]);
+    for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+        let text = format!("\u{feff}{AWKWARD_VALUE}");
+        let marked: Vec<u8> = text.encode_utf16().flat_map(to_bytes).collect();
+        check_bytes(&marked).passes().prints("linearizable (2 operations of register");
+
+        check_bytes(&marked[2..]).rejects("convert the file with iconv");
+        let half_a_pair = to_bytes(0xd800);
+        check_bytes(&[&marked[..], &half_a_pair].concat()).rejects("UTF-16, but is damaged");
     }
 }
 

@@ -57,11 +57,8 @@ impl fmt::Display for ServerVariables {
 /// `text` as one word of a shell command, which is quoted only if necessary.
 #[must_use]
 pub fn shell_word(text: &str) -> String {
-    let is_plain = |c: char| c.is_alphanumeric() || "_-+.,:/@".contains(c);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
+    let quoted = shlex::Quoter::new().allow_nul(true).quote(text);
+    quoted.expect("only a zero byte is refused, and we allow it").into_owned()
 }
 
 /// `LAB_SEED=17 cargo test -p kvraft snapshot_rpc_4c`, or the command that `lab` has specified.

@@ -72,19 +72,13 @@ fn run_timed(test: &Test) -> Result<TimedRun> {
     let run = divert_runs(&mut command).output().context("cannot start sh")?;
 
     // The last line has the user and the system time of the children, as in `0m1.25s 0m0.03s`.
+    // Read as one duration, that is their sum.
     let times = String::from_utf8_lossy(&run.stderr).replace(',', ".");
-    let cpu = times.lines().last().and_then(|line| line.split(' ').map(parse_shell_time).sum());
+    let cpu = times.lines().last().and_then(|line| humantime::parse_duration(line).ok());
     let cpu = cpu.with_context(|| format!("the shell's `times` has printed {times:?}"))?;
 
     let text = String::from_utf8_lossy(&run.stdout).into_owned();
     Ok(TimedRun { passed: run.status.success(), text, cpu })
-}
-
-/// Reads a time such as `0m1.25s`.
-fn parse_shell_time(time: &str) -> Option<Duration> {
-    let (minutes, seconds) = time.strip_suffix('s')?.split_once('m')?;
-    let seconds = 60.0 * minutes.parse::<f64>().ok()? + seconds.parse::<f64>().ok()?;
-    Duration::try_from_secs_f64(seconds).ok()
 }
 
 /// Runs each test under this many `seeds`, and returns a problem for each one that fails.

@@ -13,7 +13,7 @@ fn points(course: &Course) -> Vec<String> {
     let mut rows = Vec::new();
     for line in table.lines().skip(1) {
         let cells: Vec<&str> = line.split(',').take(3).collect();
-        rows.push(cells.join(" ").replace('"', ""));
+        rows.push(cells.join(" "));
     }
     rows
 }

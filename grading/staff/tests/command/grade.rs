@@ -153,7 +153,7 @@ fn forbidden_names_reject_a_submission() {
 
     let table = fs::read_to_string(folder.join("out/class.csv")).unwrap();
     for (name, _, status) in SUBMISSIONS {
-        let row = format!("\n\"{name}\",{status},");
+        let row = format!("\n{name},{status},");
         assert!(table.contains(&row), "{name}: {table}");
         let report = read_json(&folder.join("out").join(name).join("report.json"));
         // The handout has no checksums, so it may be one of an earlier release.
@@ -175,7 +175,9 @@ fn only_pseudonyms_and_points_are_published() {
     course.write("in/ada/Ada_Lovelace_report.pdf", "text");
     course.grade("");
     course.pretend_graded("ada", 90.0);
-    course.write("out/by-hand.csv", "name,add,set,reason\nada,-5,,Lovelace could not explain\n");
+    // The second line of this cell looks like another student's row.
+    let reason = "\"Lovelace could not explain\nsam,graded,1.00,100.00,\"";
+    course.write("out/by-hand.csv", format!("name,add,set,reason\nada,-5,,{reason}\n"));
     course.update_tables();
 
     let published = publish(&course, "one");

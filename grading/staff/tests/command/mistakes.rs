@@ -117,7 +117,7 @@ fn points_by_hand_have_a_file_and_edited_tables_are_kept() {
     // The adjustments survive another grading, and appear everywhere.
     course.grade("");
     let class = course.read("out/class.csv");
-    assert!(class.contains("\"ada\",graded,62.50,") && class.contains("\"eve\",missing,40.00,"));
+    assert!(class.contains("\nada,graded,62.50,") && class.contains("\neve,missing,40.00,"));
     assert!(course.read("out/gradebook.csv").ends_with("\nada,62.50,62.50\neve,40.00,40.00\n"));
     let page = course.read("out/ada/index.html");
     assert!(page.contains("62.50 of") && page.contains("+2.5 points by hand: &lt;b&gt;oral"));
@@ -147,7 +147,7 @@ fn the_table_of_an_earlier_release_is_kept_only_if_it_was_edited() {
         let table = format!("name,status,points,max_points\n\"ada\",graded,{points},10.00\n");
         course.write(&format!("{points}/class.csv"), table);
         course.run(&format!("--out @/{points} --table"));
-        assert!(course.read(&format!("{points}/class.csv")).contains("\"ada\",graded,10.00,"));
+        assert!(course.read(&format!("{points}/class.csv")).contains("\nada,graded,10.00,"));
         assert_eq!(course.path(&format!("{points}/class.edited-1.csv")).exists(), is_kept);
     }
 }

@@ -89,7 +89,7 @@ fn differences_from_the_roster_of_canvas_are_listed() {
         assert!(printed.contains(remark), "{remark}: {printed}");
         assert!(course.needs_a_look().contains(remark), "{remark}");
     }
-    assert!(course.read("out/class.csv").contains("\n\"kim\",missing,,100.00,"));
+    assert!(course.read("out/class.csv").contains("\nkim,missing,,100.00,"));
 }
 
 #[test]
@@ -159,7 +159,8 @@ fn an_export_of_gradescope_names_its_authors_and_times() {
     assert_eq!(course.outcome("ada@x"), Outcome::late("one", 2));
     assert_eq!(course.outcome("bob@x+eve@x"), Outcome::on_time("two"));
     let table = course.read("out/class.csv");
-    let names: Vec<&str> = table.lines().filter_map(|line| line.split('"').nth(1)).collect();
+    let names: Vec<&str> =
+        table.lines().skip(1).filter_map(|line| line.split(',').next()).collect();
     assert_eq!(names, ["ada@x", "bob@x", "eve@x"]);
 }
 

@@ -98,7 +98,7 @@ pub(crate) struct Settings {
     #[arg(long)]
     pub(crate) allow_empty: bool,
     /// Give up after this much time in total, such as 500ms, 30s or 2m
-    #[arg(long, value_parser = parse_duration)]
+    #[arg(long, value_parser = humantime::parse_duration)]
     pub(crate) timeout: Option<Duration>,
     /// Give up on a partition after this many search steps; unlike --timeout, this gives the same
     /// result on every machine
@@ -181,34 +181,10 @@ pub(crate) enum FailedCas {
     Differs,
 }
 
-/// Parses a duration such as `500ms` or `1.5h`. The default unit is the second.
-fn parse_duration(text: &str) -> Result<Duration> {
-    let unit_start = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let number: f64 =
-        text[..unit_start].parse().context("expected a number and a unit, such as 500ms or 30s")?;
-    let seconds_per_unit = match &text[unit_start..] {
-        "ms" => 0.001,
-        "" | "s" => 1.0,
-        "m" => 60.0,
-        "h" => 3600.0,
-        other => bail!("unknown unit {other:?}: use ms, s, m or h"),
-    };
-    Duration::try_from_secs_f64(number * seconds_per_unit).context("this duration is too long")
-}
-
 /// Parses a number of bytes such as `500M`. The units are powers of 1024.
 fn parse_size(text: &str) -> Result<usize> {
-    let unit_start = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let number: usize =
-        text[..unit_start].parse().context("expected a number and a unit, such as 500M or 4G")?;
-    let shift = match &text[unit_start..] {
-        "" => 0,
-        "K" => 10,
-        "M" => 20,
-        "G" => 30,
-        other => bail!("unknown unit {other:?}: use K, M or G"),
-    };
-    number.checked_mul(1 << shift).context("this size is too large")
+    let bytes = parse_size::Config::new().with_binary().parse_size(text);
+    Ok(bytes.context("expected a number and a unit, such as 500M or 4G")?.try_into()?)
 }
 
 /// Parses `OLD=NEW` into the two names.

@@ -56,6 +56,11 @@ pub(crate) fn read_records(
         .take(DETECTION_BYTES as u64)
         .read_to_end(&mut beginning)
         .context("cannot read it")?;
+    // UTF-16 without a byte order mark can pass for UTF-8, but its zero bytes give it away.
+    if matches!(beginning[..], [0, ..] | [_, 0, ..]) {
+        bail!("line 1: it has zero bytes, so it is no text in UTF-8; convert the file with iconv");
+    }
+
     let format = match settings.format {
         Some(FormatName::Jsonl) => Format::JsonLines,
         Some(FormatName::Edn) => Format::Edn,
@@ -82,11 +87,11 @@ fn detect_format(bytes: &mut Vec<u8>, rest: &mut impl Read) -> Result<Format> {
     }
 
     rest.read_to_end(bytes).context("cannot read it")?;
-    if bytes.trim_ascii().is_empty() {
+    let (text, _encoding, _is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    if text.trim_ascii().is_empty() {
         return Ok(Format::JsonLines);
     }
     Format::detect(bytes).with_context(|| {
-        let text = String::from_utf8_lossy(bytes);
         let excerpt: String = text.trim().chars().take(QUOTED_CHARS).collect();
         format!("line 1: cannot detect the format from {excerpt:?}; specify it with --format")
     })

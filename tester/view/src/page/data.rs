@@ -107,8 +107,7 @@ pub(super) fn json(run: &Run, mut timeline: Timeline, max_bytes: usize) -> Strin
 
     let data = Data::new(run, &timeline, &opening, window, end);
     let json = serde_json::to_string(&data).expect("the data has no map, so it can be encoded");
-    // A literal </script> or <!-- would end the script. In JSON, `<` is only ever part of a string.
-    json.replace('<', "\\u003c").replace('\u{2028}', "\\u2028").replace('\u{2029}', "\\u2029")
+    super::json_for_script(&json)
 }
 
 impl<'a> Data<'a> {

@@ -13,6 +13,7 @@
 use std::path::Path;
 
 use proc_macro2::{TokenStream, TokenTree};
+use walkdir::WalkDir;
 
 use super::{PHRASES, ROLES};
 
@@ -33,17 +34,15 @@ const PLACEHOLDER: char = '$';
 /// The string literals of the Rust files at or below `path`. Unit tests are left out, because they
 /// only quote sentences.
 fn literals_below(path: &Path) -> Vec<String> {
-    if path.file_stem().is_some_and(|stem| stem == "tests") {
-        return Vec::new();
-    }
-    if path.is_dir() {
-        let children = std::fs::read_dir(path).unwrap();
-        return children.flat_map(|child| literals_below(&child.unwrap().path())).collect();
-    }
-    if path.extension().is_none_or(|extension| extension != "rs") {
-        return Vec::new();
-    }
+    let walk = WalkDir::new(path).into_iter();
+    walk.filter_entry(|entry| entry.path().file_stem() != Some("tests".as_ref()))
+        .map(|entry| entry.unwrap().into_path())
+        .filter(|path| path.extension() == Some("rs".as_ref()))
+        .flat_map(|path| literals_in_file(&path))
+        .collect()
+}
 
+fn literals_in_file(path: &Path) -> Vec<String> {
     let source = std::fs::read_to_string(path).unwrap();
     let code = source.lines().take_while(|line| *line != "mod tests {");
     // Doc comments would become literals too.

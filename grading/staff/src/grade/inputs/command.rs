@@ -121,7 +121,8 @@ fn path_word(path: impl AsRef<Path>) -> String {
     }
 
     // Control characters cannot be printed, so a wildcard outside the quotes stands for each.
-    runner::shell_word(&text).replace(char::is_control, "'?'")
+    let pieces: Vec<String> = text.split(char::is_control).map(runner::shell_word).collect();
+    pieces.join("?")
 }
 
 #[cfg(test)]
@@ -132,6 +133,6 @@ mod tests {
     fn the_name_of_a_file_stays_one_word_on_one_line() {
         assert_eq!(path_word("in/ada@x.zip"), "in/ada@x.zip");
         assert_eq!(path_word("-x.zip"), "./-x.zip");
-        assert_eq!(path_word("O'Brien $(id)\n.zip"), r"'O'\''Brien $(id)'?'.zip'");
+        assert_eq!(path_word("O'Brien $(id)\n.zip"), r#""O'Brien "'$(id)'?.zip"#);
     }
 }

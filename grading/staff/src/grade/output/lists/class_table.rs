@@ -2,6 +2,8 @@
 //!
 //! Programs read this file, so its columns keep their order, and it has no byte-order mark.
 
+use anyhow::Result;
+
 use super::{Lists, Row};
 use crate::grade::output::report::{Report, Status};
 use crate::grade::sheet::{self, decimal};
@@ -12,7 +14,7 @@ const COLUMNS_AFTER_PARTS: &[&str] =
 
 impl Lists<'_> {
     /// The text of the file. It has a column for each part of the lab that occurs in a report.
-    pub(super) fn class_table(&self, rows: &[Row]) -> String {
+    pub(super) fn class_table(&self, rows: &[Row]) -> Result<String> {
         let tests = rows.iter().filter_map(Row::report).flat_map(|report| &report.tests);
         let mut parts: Vec<&str> = Vec::new();
         for test in tests {
@@ -22,20 +24,20 @@ impl Lists<'_> {
         }
 
         let header = [COLUMNS_BEFORE_PARTS, &parts, COLUMNS_AFTER_PARTS].concat();
-        let mut lines = vec![header.join(",")];
+        let mut lines = vec![header.into_iter().map(str::to_owned).collect()];
         lines.extend(rows.iter().map(|row| self.class_line(row, &parts)));
-        lines.join("\n") + "\n"
+        sheet::write_without_mark(&lines)
     }
 
     /// A student's line in `class.csv`, with a cell for each of the lab's `parts`.
-    fn class_line(&self, row: &Row, parts: &[&str]) -> String {
+    fn class_line(&self, row: &Row, parts: &[&str]) -> Vec<String> {
         let missing = Report { max_points: self.max_points, ..Report::default() };
         let report = row.report().unwrap_or(&missing);
 
         let mut cells = cells_before_parts(row, report);
         cells.extend(parts.iter().map(|part| points_in_part(report, part)));
         cells.extend(cells_after_parts(row, report, self.full_name(row.member)));
-        cells.join(",")
+        cells
     }
 }
 
@@ -45,7 +47,7 @@ fn cells_before_parts(row: &Row, report: &Report) -> Vec<String> {
     // An unreadable upload has no grade yet, rather than 0 points.
     let unadjusted = (report.status != Status::Unreadable).then_some(report.points);
     let points = decimal(row.adjusted.points.or(unadjusted));
-    vec![quote(&row.member.name), status.to_owned(), points, decimal(Some(report.max_points))]
+    vec![row.member.name.clone(), status.to_owned(), points, decimal(Some(report.max_points))]
 }
 
 fn points_in_part(report: &Report, part: &str) -> String {
@@ -73,16 +75,11 @@ fn cells_after_parts(row: &Row, report: &Report, student: &str) -> Vec<String> {
 
     vec![
         cpu_s,
-        quote(&problem),
-        quote(&state.unwrap_or_default()),
+        problem,
+        state.unwrap_or_default(),
         grading.unwrap_or_default(),
-        quote(&later.unwrap_or_default()),
-        quote(&notes.join(" ")),
-        quote(student),
+        later.unwrap_or_default(),
+        notes.join(" "),
+        student.to_owned(),
     ]
-}
-
-/// A cell of text, which no spreadsheet evaluates as a formula.
-fn quote(text: &str) -> String {
-    format!("\"{}\"", sheet::escape_formulas(text).replace('"', "\"\""))
 }

@@ -169,7 +169,7 @@ impl Lists<'_> {
     ) -> Result<()> {
         let folder = &results.folder;
         let mut tables = Tables::open(folder);
-        tables.write(&self.table, &self.class_table(rows))?;
+        tables.write(&self.table, &self.class_table(rows)?)?;
 
         let totals = if self.course.term.is_some() {
             let term = self.term_table(results, rows, others, remarks);

@@ -107,17 +107,7 @@ fn describe(test: &Scored) -> String {
 
 /// Text for HTML and XML, without the control characters that XML forbids.
 fn escape(text: &str) -> String {
-    let mut escaped = String::new();
-    for c in text.chars() {
-        match c {
-            '&' => escaped.push_str("&amp;"),
-            '<' => escaped.push_str("&lt;"),
-            '>' => escaped.push_str("&gt;"),
-            '"' => escaped.push_str("&quot;"),
-            '\n' | '\t' => escaped.push(c),
-            c if c.is_control() => escaped.push('\u{fffd}'),
-            c => escaped.push(c),
-        }
-    }
-    escaped
+    let is_forbidden = |c: char| c.is_control() && c != '\n' && c != '\t';
+    html_escape::encode_double_quoted_attribute(&text.replace(is_forbidden, "\u{fffd}"))
+        .into_owned()
 }

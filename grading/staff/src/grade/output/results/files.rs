@@ -11,6 +11,7 @@ use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, ensure};
 use serde::de::DeserializeOwned;
+use walkdir::WalkDir;
 
 /// The files of a grading. The report is copied last, so its presence shows that a copy is
 /// complete.
@@ -152,14 +153,18 @@ fn remove_if_present(path: &Path) -> std::io::Result<()> {
 
 /// Copies a file, or a folder with its contents. Does nothing if `from` does not exist.
 fn copy_tree(from: &Path, to: &Path) -> std::io::Result<()> {
-    if from.is_dir() {
-        fs::create_dir_all(to)?;
-        for entry in fs::read_dir(from)? {
-            let name = entry?.file_name();
-            copy_tree(&from.join(&name), &to.join(&name))?;
+    if !from.exists() {
+        return Ok(());
+    }
+    for entry in WalkDir::new(from).follow_links(true) {
+        let entry = entry?;
+        let below = entry.path().iter().skip(from.iter().count());
+        let copy: PathBuf = to.iter().chain(below).collect();
+        if entry.file_type().is_dir() {
+            fs::create_dir_all(copy)?;
+        } else {
+            fs::copy(entry.path(), copy)?;
         }
-    } else if from.exists() {
-        fs::copy(from, to)?;
     }
     Ok(())
 }

@@ -52,7 +52,7 @@ impl Folder {
     /// A student's line in `class.csv`.
     fn row(&self, name: &str) -> String {
         let table = self.read("class.csv");
-        let row = table.lines().find(|line| line.starts_with(&format!("\"{name}\",")));
+        let row = table.lines().find(|line| line.starts_with(&format!("{name},")));
         row.unwrap_or_else(|| panic!("{name} is missing in {table}")).to_owned()
     }
 

@@ -191,10 +191,9 @@ fn paths_and_line_endings_of_windows_are_converted() {
 }
 
 #[test]
-fn utf16_is_read_with_and_without_a_byte_order_mark() {
-    for text in ["\u{feff}mod log;\r\n", "mod log;\r\n"] {
-        assert_read(&zip_of(&[("raft/src/raft.rs", &utf16(text)), ("raft/src/raft/log.rs", LOG)]));
-    }
+fn utf16_with_a_byte_order_mark_is_read() {
+    let raft = utf16("\u{feff}mod log;\r\n");
+    assert_read(&zip_of(&[("raft/src/raft.rs", &raft), ("raft/src/raft/log.rs", LOG)]));
 }
 
 #[test]
@@ -331,6 +330,7 @@ fn unusable_sources_are_refused() {
     assert_refused(&with_source(b"\r\n"), "only empty files", "Save them");
     assert_refused(&with_source(&oversized_source()), "too large", "At most 1048576 bytes");
     assert_refused(&with_source(b"// \xe4"), "not UTF-8", "Save it as UTF-8");
+    assert_refused(&with_source(&utf16("mod log;")), "not UTF-8", "Save it as UTF-8");
 }
 
 #[test]
