@@ -9,7 +9,8 @@ pub(super) fn with_lf(bytes: &[u8]) -> Vec<u8> {
 /// The text of a source file: UTF-8, or UTF-16 with a byte-order mark, as PowerShell writes it.
 pub(super) fn decode(bytes: &[u8]) -> Option<String> {
     let (text, _encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
-    if is_malformed || text.contains('\0') {
+    // UTF-16 without its mark can pass for UTF-8, but its first character has a zero byte.
+    if is_malformed || matches!(bytes, [0, ..] | [_, 0, ..]) {
         return None;
     }
     // Some editors end lines with a carriage return alone.
