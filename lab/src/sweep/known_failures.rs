@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result, bail};
 use events::Format;
 use serde::{Deserialize, Serialize};
 
+use super::atomic_file;
 use super::causes::Failure;
 use crate::code;
 
@@ -68,9 +69,7 @@ impl Database {
         for known in &self.known {
             writeln!(text, "{}", serde_json::to_string(known)?)?;
         }
-        let new = self.path.with_extension(format!("new-{}", std::process::id()));
-        let written = std::fs::write(&new, text).and_then(|()| std::fs::rename(&new, &self.path));
-        written.with_context(|| format!("cannot write {}", self.path.display()))
+        atomic_file::write(&self.path, &text)
     }
 
     pub(super) fn entries(&self) -> &[Known] {
