@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use labrpc::ClientEnd;
 use labrt::Mutex;
 use raft::ServerId;
 use raft::consensus::{Member, MemberKind};
 use raft::membership::{Change, Directory};
-use rsm::Options;
+use rsm::{Options, Rsm, StateMachine};
 use tester::parts::Hosted;
 use tester::{Cluster, ClusterOptions, Group, ServerSetup};
 
@@ -120,4 +121,32 @@ pub fn new_disk() -> labrt::Persister {
     let disk = labrt::Persister::new();
     disk.declare_new().expect("a new disk is empty");
     disk
+}
+
+/// Starts a server without snapshots on each host of `group`.
+pub fn start_group<M: StateMachine>(group: &labrpc::Group, machine: fn() -> M) -> Vec<Rsm<M>> {
+    let mut servers = Vec::new();
+    for host in group.hosts() {
+        let options = Options {
+            peers: host.peers(),
+            me: host.index(),
+            persister: host.disk(),
+            max_raft_state: None,
+            tuning: Default::default(),
+        };
+        let server = Rsm::start(options, machine()).expect("the group is new");
+        host.serve(server.services(empty_service()));
+        servers.push(server);
+    }
+    servers
+}
+
+/// Waits until one of `servers` leads, and returns its position.
+pub fn wait_for_leader<M: StateMachine>(servers: &[Rsm<M>]) -> usize {
+    loop {
+        labrt::sleep(Duration::from_millis(10));
+        if let Some(leader) = servers.iter().position(|server| server.raft().state().is_leader()) {
+            return leader;
+        }
+    }
 }

@@ -45,10 +45,7 @@ impl Router {
 
     /// Waits for the store, and returns its summary. Never call this on the event loop.
     pub(crate) fn await_summary(&self) -> Summary {
-        self.rsm.with_machine(|store| {
-            // A server that has stopped may have restored only a part of a snapshot.
-            let is_stopped = self.rsm.raft().state().is_stopped();
-            if is_stopped { *self.last_summary.0.lock() } else { self.last_summary.update(store) }
-        })
+        let current = self.rsm.read_machine(|store| self.last_summary.update(store));
+        current.unwrap_or_else(|| *self.last_summary.0.lock())
     }
 }
