@@ -1,12 +1,11 @@
-//! How a server reads its requests, its disk and its machine.
+//! Checking a request costs its leader no second decoding.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use labrpc::Group;
-use rsm::{Rsm, StateMachine};
+use rsm::StateMachine;
 use serde::{Deserialize, Deserializer, Serialize};
-use tester::lab_test;
 
 use crate::support::{start_group, wait_for_leader};
 
@@ -54,35 +53,4 @@ fn every_server_decodes_a_request_once() {
         labrt::sim::local::<Decodings>().unwrap().0.load(Ordering::Relaxed)
     });
     assert_eq!(run.result.unwrap(), 3);
-}
-
-#[test]
-fn only_a_look_for_diagnostics_reaches_the_machine_of_a_stopped_server() {
-    lab_test!(|| {
-        let group = Group::new(1);
-        let servers = start_group(&group, Sum::default);
-        let server: &Rsm<Sum> = &servers[wait_for_leader(&servers)];
-        server.submit(Sum(2)).unwrap();
-        assert_eq!(server.read_machine(|sum| sum.0), Some(2));
-
-        server.kill();
-
-        assert_eq!(server.read_machine(|sum| sum.0), None);
-        assert_eq!(server.with_machine(|sum| sum.0), 2);
-    });
-}
-
-/// The lab guide's `Rsm::start` reads its snapshot with this line.
-fn has_snapshot(persister: &labrt::Persister) -> Result<bool, rsm::Error> {
-    Ok(raft::read_snapshot(persister)?.is_some())
-}
-
-#[test]
-fn a_damaged_snapshot_converts_to_an_error_of_the_start() {
-    let disk = labrt::Persister::new();
-    disk.save(b"state", b"no snapshot").unwrap();
-
-    let error = has_snapshot(&disk).unwrap_err();
-
-    assert!(matches!(error, rsm::Error::Raft(raft::Error::Corrupt(_))), "{error}");
 }

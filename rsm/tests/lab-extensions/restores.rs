@@ -159,3 +159,18 @@ fn a_call_during_a_restart_gets_its_reply() {
         assert_eq!(call.join().unwrap(), Ok(1));
     });
 }
+
+/// The lab guide's `Rsm::start` reads its snapshot with this line.
+fn has_snapshot(persister: &labrt::Persister) -> Result<bool, rsm::Error> {
+    Ok(raft::read_snapshot(persister)?.is_some())
+}
+
+#[test]
+fn a_damaged_snapshot_converts_to_an_error_of_the_start() {
+    let disk = labrt::Persister::new();
+    disk.save(Vec::new(), Some(b"no snapshot".to_vec())).unwrap();
+
+    let error = has_snapshot(&disk).unwrap_err();
+
+    assert!(matches!(error, rsm::Error::Raft(raft::Error::Corrupt(_))), "{error}");
+}
