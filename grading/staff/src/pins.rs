@@ -252,7 +252,7 @@ mod tests {
         };
         let blame = |error: &CompileError| format!("blamed: {}", error.message);
         let found = attribute_errors(check, &Files::new(), || Ok(plain), blame).unwrap();
-        assert!(found[0].contains("lab/handout/data/solved/rsm/hooks.rs"), "{found:?}");
+        assert!(found[0].contains("rsm/src/lib.rs is solutions/rsm/src/lib.rs"), "{found:?}");
         assert_eq!(found[1..], ["blamed: error: its own"]);
     }
 }

@@ -10,8 +10,8 @@
 //!     + todo!("3A: how many of {servers} servers are a majority? (§5.2)")
 //!
 //! cut all
-//!     file: rsm/src/lib.rs
-//!     - <fn snapshot_now>             an item, with its comments
+//!     file: rsm/src/state_machine.rs
+//!     - <fn copy_to_save>             an item, with its comments
 //! ```
 //! [`edits`] describes the format, and [`places`] how the lines after `-` are found. Code that has
 //! a replacement is quoted in full, so that any change to it is noticed.

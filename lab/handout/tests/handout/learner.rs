@@ -217,6 +217,38 @@ fn a_correction_reaches_the_learners_files_and_keeps_their_edits() {
     repo.remove();
 }
 
+/// Up to release 0.1.17, a solved 4A was the library's rsm, whose files the model solution lacks.
+#[test]
+fn another_rsm_is_replaced_only_if_learners_do_not_write_in_it() {
+    const OLD_FILE: &str = "rsm/src/hooks.rs";
+    if git::is_missing() {
+        return;
+    }
+    let with_old_rsm = |options: &[&str], edited: &str| {
+        let repo = Repository::new("with-old-rsm");
+        repo.generate(options);
+        repo.write(OLD_FILE, "// given");
+        repo.commit_all(&LEARNER, &["--amend"]);
+        repo.write(edited, "// mine");
+        repo.commit_all(&LEARNER, &[]);
+        repo
+    };
+
+    let repo = with_old_rsm(&["--labs", "4", "--solved", "2-4a"], "rsm/src/reader.rs");
+    let before = repo.git(&["rev-parse", "HEAD"]);
+    let output = repo.handout("--update", &[]).output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && error.contains("learners write 4C there"), "{output:?}");
+    assert_eq!(repo.git(&["rev-parse", "HEAD"]), before);
+    assert_eq!(repo.git(&["status", "--porcelain"]), "");
+
+    let repo = with_old_rsm(&["--labs", "5", "--solved", "2-4"], "shardkv/src/group.rs");
+    repo.update(&[]);
+    assert!(!repo.has(OLD_FILE));
+    assert_eq!(repo.read("shardkv/src/group.rs"), "// mine");
+    repo.remove();
+}
+
 /// A wrong guess at the options would reveal a solution, or remove given code.
 #[test]
 fn a_handout_without_a_record_of_its_options_is_updated_with_the_same_ones() {

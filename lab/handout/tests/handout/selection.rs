@@ -108,12 +108,40 @@ fn the_classic_lab_comes_only_on_request_and_without_our_sessions() {
 /// The library's own solution, which uses sessions, must not be shipped or even mentioned.
 fn assert_no_sessions(plan: &Plan, labs: &str) {
     for (path, file) in &plan.files {
-        let is_from_library = ["kvraft/src/append", "rsm/src/extensions"]
-            .iter()
-            .any(|folder| file.source.starts_with(folder));
+        let is_from_library = file.source.starts_with("kvraft/src/append");
         let mentions_sessions =
             ["sessions::", "SESSION_WINDOW"].iter().any(|name| file.text().contains(name));
         assert!(!is_from_library && !mentions_sessions, "{labs}: {}", path.display());
+    }
+}
+
+#[test]
+fn solved_parts_of_labs_4_and_5_are_the_model_solutions() {
+    let models = handout::solutions::files(&handout::root().unwrap()).unwrap();
+    for track in Track::ALL {
+        let plan = plan(track, "kv3", Some("2-5,kv3"));
+        for (path, model) in models.iter().filter(|(path, _)| !path.starts_with("raft")) {
+            assert_eq!(plan.files[path].text(), model.text(), "{}", path.display());
+        }
+
+        // Students of lab 5 are meant to read the rsm that they build on.
+        let rsm = Vec::from_iter(plan.files.iter().filter(|(path, _)| path.starts_with("rsm/src")));
+        let lines: usize = rsm.iter().map(|(_, file)| file.text().lines().count()).sum();
+        assert!(rsm.len() <= 5 && lines <= 500, "{lines} lines in {} files", rsm.len());
+    }
+}
+
+#[test]
+fn a_solved_4a_leaves_all_of_4c_to_do() {
+    for track in Track::ALL {
+        let plan = plan(track, "4c", Some("2-4b"));
+        for path in ["rsm/src/lib.rs", "rsm/src/reader.rs"] {
+            let text = plan.files[Path::new(path)].text();
+            assert!(text.contains("todo!(\"4C: ") && plan.is_editable(Path::new(path)), "{path}");
+            for call in [".snapshot(", ".restore(", ".persist_bytes("] {
+                assert!(!text.contains(call), "{path} shows {call}");
+            }
+        }
     }
 }
 

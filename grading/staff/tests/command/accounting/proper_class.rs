@@ -40,7 +40,7 @@ const PARTIAL_LABS: [Lab; 3] = [
         grade_file: GradeFile::Text(
             "labs = '4c'\nsolved = '2-4b'\nitem = [{ tests = '4c', points = 1 }]",
         ),
-        files: &["rsm/src/compaction.rs", "rsm/src/reader.rs"],
+        files: &["rsm/src/lib.rs", "rsm/src/reader.rs"],
     },
 ];
 

@@ -19,7 +19,6 @@ use labrpc::{ClientEnd, Service};
 use raft::Raft;
 
 pub use error::{Error, SubmitError};
-pub use raft::ReadError;
 pub use state_machine::{RestoreError, Snapshot, StateMachine};
 
 /// What one server needs in order to start.

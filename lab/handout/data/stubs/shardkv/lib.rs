@@ -12,10 +12,10 @@
 //! |---|---|
 //! | `shard`, `config`, `rebalance` | given: shards, configurations, joining and leaving |
 //! | `messages` | the three RPCs of a move; change them as you like |
-//! | `group` | yours: the machine and the server of a group |
-//! | `group_clerk` | yours: calls to the leader of one group |
-//! | `controller` | yours: stores the configuration and moves shards |
-//! | `clerk` | yours: the client for applications |
+//! | `group` | the machine and the server of a group |
+//! | `group_clerk` | calls to the leader of one group |
+//! | `controller` | stores the configuration and moves shards |
+//! | `clerk` | the client for applications |
 #![forbid(unsafe_code)]
 
 mod clerk;
