@@ -9,9 +9,11 @@
 //! ```
 //!
 //! The Makefile adds `--make` and what its user has typed, for which `make.rs` has further rules.
+//! [`labs`] reads the arguments that name parts of the labs.
 #![doc(hidden)] // internal: not part of the API reference, and may change in any release
 
 mod environment;
+pub mod labs;
 mod make;
 
 use std::ffi::{OsStr, OsString};

@@ -6,6 +6,7 @@
 //! all. So a file is *chosen* only if somebody has written down its name:
 //!
 //! - in [`LIST`];
+//! - in a lab's entry, which stands for its guides and the [`roots_of`] its crates;
 //! - in a layer, by itself rather than through its folder; or
 //! - in a chosen Rust file, after `mod`, `#[path]`, `include_str!` or `include_bytes!`.
 
@@ -14,8 +15,10 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, Result};
+use lab_arguments::labs::Lab;
 
 use crate::dropped::declared_module;
+use crate::parts::read_labs;
 use crate::settings::{SETTINGS, Settings};
 
 /// The chosen files that no layer and no Rust file names, one on each line.
@@ -32,14 +35,17 @@ pub(crate) fn chosen_files(root: &Path) -> Result<BTreeSet<PathBuf>> {
     for layer in Settings::read(root)?.layer {
         pending.extend(layer.sources().map(PathBuf::from));
     }
+    let labs = read_labs(root)?.labs;
+    pending.extend(labs.iter().flat_map(roots_of));
 
     let mut chosen = BTreeSet::new();
     while let Some(path) = pending.pop() {
         let is_rust = path.extension().is_some_and(|extension| extension == "rs");
-        if chosen.insert(path.clone())
-            && is_rust
-            && let Ok(source) = fs::read_to_string(root.join(&path))
-        {
+        if !chosen.insert(path.clone()) || !is_rust {
+            continue;
+        }
+        pending.extend(labs.iter().filter_map(|lab| stub_of(&path, lab)));
+        if let Ok(source) = fs::read_to_string(root.join(&path)) {
             pending.extend(modules_of(&path, &source));
             pending.extend(files_included_by(&path, &source));
         }
@@ -47,8 +53,29 @@ pub(crate) fn chosen_files(root: &Path) -> Result<BTreeSet<PathBuf>> {
     Ok(chosen)
 }
 
+/// The guides of a lab, and the files with which cargo begins to read its crates.
+fn roots_of(lab: &Lab) -> Vec<PathBuf> {
+    let mut roots: Vec<PathBuf> = lab.parts.iter().map(|part| part.guide.clone().into()).collect();
+    let mut names = ["Cargo.toml", "src/lib.rs", "src/main.rs", "tests/lab/main.rs"]
+        .map(str::to_owned)
+        .to_vec();
+    let second_targets = lab.parts.iter().filter_map(|part| part.second_target.as_ref());
+    names.extend(second_targets.map(|target| format!("tests/{target}/main.rs")));
+
+    for package in lab.packages() {
+        roots.extend(names.iter().map(|name| Path::new(package).join(name)));
+    }
+    roots
+}
+
+/// Where the entry of `lab` has the stub for the file at `path`, if that is one of its sources.
+fn stub_of(path: &Path, lab: &Lab) -> Option<PathBuf> {
+    let in_sources = path.strip_prefix(Path::new(&lab.package).join("src")).ok()?;
+    Some(Path::new(lab.stubs.as_ref()?).join(in_sources))
+}
+
 /// Both places in which each module of the Rust file at `path` may be.
-fn modules_of(path: &Path, source: &str) -> Vec<PathBuf> {
+pub(crate) fn modules_of(path: &Path, source: &str) -> Vec<PathBuf> {
     let owns_its_folder = ["lib.rs", "main.rs", "mod.rs"].iter().any(|name| path.ends_with(name));
     let folder = if owns_its_folder { path.with_file_name("") } else { path.with_extension("") };
 

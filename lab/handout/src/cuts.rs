@@ -20,7 +20,7 @@
 //!
 //! A region is cut only if all its conditions hold. A condition is one of the following: a part of
 //! the labs, such as `3B`, which holds if learners have to write that part; the name of a track,
-//! which holds in that track's handout; `without-1`, `without-5` or `without-kv3`, which hold if
+//! which holds in that track's handout; `without-` and a lab, as in `without-5`, which holds if
 //! the handout leaves that lab out; or `all`, which always holds.
 
 mod markers;

@@ -221,7 +221,7 @@ fn without_visibility(line: &str) -> &str {
 }
 
 /// The value of `key` in a table of the manifest at `path`.
-fn read_setting(root: &Path, path: &str, table: &str, key: &str) -> Result<toml::Value> {
+pub(crate) fn read_setting(root: &Path, path: &str, table: &str, key: &str) -> Result<toml::Value> {
     let text = fs::read_to_string(root.join(path)).with_context(|| path.to_owned())?;
     let manifest: toml::Table = text.parse().with_context(|| path.to_owned())?;
     let value = manifest.get(table).and_then(|table| table.get(key));

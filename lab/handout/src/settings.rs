@@ -6,17 +6,17 @@
 //! | `all` | always |
 //! | a part, such as `3B` | the handout does not come with the solution of that part |
 //! | `course` or `rules` | the handout is for that [`Track`] |
-//! | `without-5`, for example | the handout leaves out that one of the [`OPTIONAL_LABS`] |
+//! | `without-5`, for example | the handout leaves out that lab |
 
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
+use lab_arguments::labs::Labs;
 use serde::Deserialize;
 
 use crate::layers::Layer;
-use crate::parts::{OPTIONAL_LABS, select};
-use crate::plan::{Asked, Part, Track};
+use crate::plan::{Asked, Track};
 
 /// The description of all handouts, relative to the repository.
 pub(crate) const SETTINGS: &str = "lab/handout/data/handout.toml";
@@ -27,8 +27,6 @@ pub(crate) const SETTINGS: &str = "lab/handout/data/handout.toml";
 pub(crate) struct Settings {
     /// Lines that occur both in solutions and in other files, and that reveal nothing.
     pub(crate) common: Vec<String>,
-    /// The `[[part]]` tables, in the order of the course.
-    pub(crate) part: Vec<Part>,
     /// The `[[layer]]` tables, which choose the files.
     pub(crate) layer: Vec<Layer>,
 }
@@ -39,40 +37,39 @@ impl Settings {
         let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
         toml::from_str(&text).context(SETTINGS)
     }
+}
 
-    pub(crate) fn part_names(&self) -> Vec<String> {
-        self.part.iter().map(|part| part.name.clone()).collect()
-    }
+/// One handout, for which conditions hold or do not.
+pub(crate) struct Conditions<'a> {
+    pub(crate) list: &'a Labs,
+    pub(crate) asked: &'a Asked,
+    /// The labs that it leaves out.
+    pub(crate) omitted: &'a [&'a str],
+}
 
-    /// Whether all `conditions` of a layer or a region hold for the handout that is `asked` for,
-    /// which leaves out the labs in `omitted`.
-    pub(crate) fn holds(&self, conditions: &str, asked: &Asked, omitted: &[&str]) -> Result<bool> {
+impl Conditions<'_> {
+    /// Whether all `conditions` of a layer or a region hold.
+    pub(crate) fn hold(&self, conditions: &str) -> Result<bool> {
         let mut all = true;
         for condition in conditions.split(' ').filter(|condition| *condition != "all") {
             // There is no early exit, so that a misspelt condition is always reported.
-            all &= self.holds_one(condition, asked, omitted)?;
+            all &= self.holds(condition)?;
         }
         Ok(all)
     }
 
-    fn holds_one(&self, condition: &str, asked: &Asked, omitted: &[&str]) -> Result<bool> {
-        if let Some(lab) = condition.strip_prefix("without-")
-            && OPTIONAL_LABS.iter().any(|(optional, _)| *optional == lab)
+    fn holds(&self, condition: &str) -> Result<bool> {
+        if let Some(name) = condition.strip_prefix("without-")
+            && self.list.labs.iter().any(|lab| lab.name == name && !lab.in_every_handout)
         {
-            return Ok(omitted.contains(&lab));
+            return Ok(self.omitted.contains(&name));
         }
         if let Some(track) = Track::ALL.iter().find(|track| track.name() == condition) {
-            return Ok(*track == asked.track);
+            return Ok(*track == self.asked.track);
         }
-        match self.part.iter().find(|part| part.name == condition.to_lowercase()) {
-            Some(part) => Ok(!asked.solved.contains(&part.name)),
+        match self.list.parts().iter().find(|part| part.name.eq_ignore_ascii_case(condition)) {
+            Some(part) => Ok(!self.asked.solved.contains(&part.name)),
             None => bail!("{condition} is neither a part nor a track"),
         }
     }
-}
-
-/// The parts that `text` names, in the order of the course: `3a`, `3a-3d`, `3` for the whole lab,
-/// or a list of these.
-pub fn names(root: &Path, text: &str) -> Result<Vec<String>> {
-    select(&Settings::read(root)?.part_names(), text)
 }

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 
 use crate::cuts::Cuts;
+use crate::parts::{names, read_labs};
 use crate::plan::{Asked, File, Plan, Track, lies_in};
-use crate::settings::names;
 use crate::sources::tracked;
 use crate::tree::write_tree_except;
 
@@ -49,7 +49,8 @@ pub fn in_handout(root: &Path) -> Result<BTreeMap<PathBuf, File>> {
     // solution. Those files are taken whole here, so their cuts are skipped.
     let cuts = Cuts::read_for(root, |file| !lies_in(file, FOLDER))?;
     let asked = Asked { track: Track::Course, labs, solved };
-    let omitted = asked.unwanted_labs();
+    let list = read_labs(root)?;
+    let omitted = asked.unwanted_labs(&list);
     let mut plan = Plan::omitting_labs(root, asked, &omitted, &cuts)?;
 
     for (path, file) in files(root)? {

@@ -7,6 +7,7 @@
 //!   cargo test --no-run --profile test … -p raft --test lab
 //! ```
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
@@ -52,7 +53,7 @@ impl Selection {
         command.args(built.package_options());
         command.args(["--test", "lab"]);
         if !for_sweep {
-            for second_target in parts.iter().filter_map(|part| part.also) {
+            for second_target in parts.iter().filter_map(|part| part.second_target.as_ref()) {
                 command.args(["--test", second_target]);
             }
         }
@@ -83,17 +84,20 @@ impl Selection {
 
     /// The options that make cargo select these packages.
     pub fn package_options(&self) -> Vec<String> {
-        let mut packages: Vec<&str> = match self {
-            Selection::Parts(parts) => {
-                parts.iter().flat_map(|part| part.packages).copied().collect()
-            }
-            Selection::Packages(packages) => packages.iter().map(String::as_str).collect(),
-            Selection::Workspace => return whole_workspace_options(),
-            Selection::Binary(_) => Vec::new(),
-        };
-        packages.sort_unstable();
-        packages.dedup();
-        packages.iter().flat_map(|package| ["-p".to_owned(), (*package).to_owned()]).collect()
+        if matches!(self, Selection::Workspace) {
+            return whole_workspace_options();
+        }
+        let packages = self.named_packages().into_iter();
+        packages.flat_map(|package| ["-p".to_owned(), package.clone()]).collect()
+    }
+
+    /// The packages that are selected by their names or through their parts.
+    fn named_packages(&self) -> BTreeSet<&String> {
+        match self {
+            Selection::Parts(parts) => parts.iter().flat_map(|part| &part.packages).collect(),
+            Selection::Packages(packages) => packages.iter().collect(),
+            Selection::Workspace | Selection::Binary(_) => BTreeSet::new(),
+        }
     }
 
     /// The option for cargo that gives the tests mimalloc, if that pays off in this profile and
@@ -104,20 +108,15 @@ impl Selection {
 
     /// Whether a selected package uses our crate `allocator`, and not a namesake from a registry.
     fn depends_on_allocator(&self) -> bool {
-        match self {
-            Selection::Parts(_) => true,
-            Selection::Binary(_) => false,
-            Selection::Packages(_) | Selection::Workspace => {
-                let mut selected = packages().unwrap_or_default();
-                if let Selection::Packages(names) = self {
-                    selected.retain(|package| names.contains(&package.name));
-                }
-                selected
-                    .iter()
-                    .flat_map(|package| &package.dependencies)
-                    .any(|dependency| dependency.name == "allocator" && dependency.path.is_some())
-            }
+        let mut selected = packages().unwrap_or_default();
+        if !matches!(self, Selection::Workspace) {
+            let names = self.named_packages();
+            selected.retain(|package| names.contains(&*package.name));
         }
+        selected
+            .iter()
+            .flat_map(|package| &package.dependencies)
+            .any(|dependency| dependency.name == "allocator" && dependency.path.is_some())
     }
 }
 

@@ -82,13 +82,13 @@ impl Selection {
             .find(|part| {
                 uses_target(part, &binary.target, purpose) && part.has_test(&binary.package, name)
             })
-            .map(|part| part.name)
+            .map(|part| part.name.as_str())
     }
 }
 
 /// Every part uses the test target `lab`. Some also have a second one, which sweeps leave out.
 fn uses_target(part: &Part, target: &str, purpose: Purpose) -> bool {
-    target == "lab" || (purpose == Purpose::Test && part.also == Some(target))
+    target == "lab" || (purpose == Purpose::Test && part.second_target.as_deref() == Some(target))
 }
 
 /// Whether a sweep should run this binary. In a package with lab tests, most other tests do not use

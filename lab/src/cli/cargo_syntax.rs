@@ -133,7 +133,7 @@ fn resembles_a_crate(word: &str) -> bool {
 /// The parts that can have the test with this name, if the name tells.
 fn part_of(test: &str) -> Option<&'static str> {
     let part = match parts::of_test(test) {
-        Some(part) => part.name,
+        Some(part) => part.name.as_str(),
         None if test.starts_with("nemesis") => "nemesis",
         // The course's names do not tell which: in 2021, 3B was a part of the key/value lab.
         None if test.trim_start_matches('^').starts_with("Test") => "all",

@@ -38,7 +38,8 @@ pub(crate) fn run_with<C: Parser>(
         Ok(arguments) => arguments,
         Err(code) => return code,
     };
-    match translate(&program, arguments).and_then(parse).and_then(execute) {
+    let translated = crate::parts::check_list().and_then(|()| translate(&program, arguments));
+    match translated.and_then(parse).and_then(execute) {
         Ok(code) => code,
         Err(error) if is_broken_pipe(&error) => ExitCode::from(BROKEN_PIPE),
         Err(error) => {

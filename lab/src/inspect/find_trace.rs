@@ -69,7 +69,7 @@ fn last_run_of_any_test(lab: &str) -> Result<LastRun> {
     };
 
     let parts = parts::parse(POSITIONAL, lab).unwrap_or_default();
-    let is_in_lab = lab == last.lab || parts.iter().any(|part| last.test.contains(part.filter));
+    let is_in_lab = lab == last.lab || parts.iter().any(|part| last.test.contains(&part.filter));
     let reason = format!("the last run is shown unless you add {test_option}");
     warn_unused(&[("lab", !lab.is_empty() && !is_in_lab)], &reason);
     Ok(last)

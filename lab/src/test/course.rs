@@ -114,7 +114,7 @@ mod tests {
     /// The text of all files below the `tests` folders of the labs' packages.
     fn sources_of_lab_tests() -> String {
         let root = crate::binaries::workspace().unwrap();
-        let packages = crate::parts::PARTS.iter().flat_map(|part| part.packages);
+        let packages = crate::parts::packages();
         let mut pending: Vec<PathBuf> =
             packages.map(|name| root.join(name).join("tests")).collect();
         pending.dedup();

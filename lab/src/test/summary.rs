@@ -204,8 +204,9 @@ fn step_after_pass(args: &TestArgs) -> Option<String> {
         return Some(next_command("milestone", next));
     }
     if args.seeds.is_some_and(|seeds| seeds >= ENOUGH_SEEDS) {
-        let next = PARTS.get(position + 1).filter(|next| next.is_in_course_sequence())?;
-        return Some(format!("next: part {} (docs/labs/overview.md)", next.name.to_uppercase()));
+        // The course leads through the numbered labs, so `kv3a` follows no other part.
+        let next = PARTS.get(position + 1).filter(|next| next.lab.parse::<u64>().is_ok())?;
+        return Some(format!("next: part {} ({})", next.name.to_uppercase(), next.guide));
     }
     Some(next_command("seeds", ENOUGH_SEEDS))
 }

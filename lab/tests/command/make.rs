@@ -122,6 +122,7 @@ fn the_commands_of_a_handout_work_beside_the_rules_of_a_student() {
     let write = |name, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
     std::fs::create_dir(folder.path().join("lab")).unwrap();
     write("lab/commands.mk", include_str!("../../handout/data/make/commands.mk"));
+    write("lab/labs.json", "  \"lab\": \"tx1\",\n");
     write("GNUmakefile", include_str!("../../handout/data/make/GNUmakefile.template"));
     for name_of_command in ["log", "sweep", "shardkv"] {
         write(name_of_command, "");
@@ -132,6 +133,8 @@ fn the_commands_of_a_handout_work_beside_the_rules_of_a_student() {
         write("Makefile", &format!("{OWN_RULES}{last_line}"));
         for (arguments, expected) in [
             ("sweep 4c SEEDS=9", "sweep --lab=4c --seeds=9"),
+            ("sweep 6a", "sweep --lab=6a"),
+            ("sweep tx1b", "sweep --lab=tx1b"),
             ("log", "log"),
             ("raft1 RUN=-run␣3A", "test --run=-run 3A 3"),
             ("shardkv", "test 5"),

@@ -53,12 +53,12 @@ fn invalid_values_are_rejected() {
 
 #[test]
 fn a_selection_without_valid_parts_is_rejected() {
-    let parts =
-        "1, 2, 3a, 3b, 3c, 3d, 4a, 4b, 4c, 5a, 5b, 5c, kv3a, kv3b, kvlimit1, nemesis or all";
-    let unknown = make_error(&["sweep", "--lab", "9"]);
+    let parts = lab_arguments::labs::choices(&lab::parts::PARTS);
+    assert!(parts.starts_with("1, 2, 3a, 3b, ") && parts.ends_with(", nemesis or all"), "{parts}");
+    let unknown = make_error(&["sweep", "--lab", "99"]);
     assert_eq!(
         unknown,
-        format!("LAB=9: there is no part 9: choose one of {parts}, a range or a list")
+        format!("LAB=99: there is no part 99: choose one of {parts}, a range or a list")
     );
 
     let empty = shell_error(&["sweep", "--lab", "4c-3a"]);

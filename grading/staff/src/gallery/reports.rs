@@ -98,7 +98,7 @@ fn plan_runs(planted: &Planted, scope: TestScope, scores: &str) -> Vec<BugRun> {
             TestScope::All => {
                 let part = PARTS.iter().find(|part| part.name == bug.part);
                 let is_in_part =
-                    |test: &&Test| part.is_none_or(|part| test.name().contains(part.filter));
+                    |test: &&Test| part.is_none_or(|part| test.name().contains(&part.filter));
                 runs.extend(tests.filter(is_in_part).map(|test| run(test, 1)));
             }
         }

@@ -89,7 +89,7 @@ pub fn summarise(trials: &[Trial]) -> Result<bool> {
 }
 
 fn is_graded(test: &Test) -> bool {
-    parts::of_test(test.name()).is_some_and(|part| !UNGRADED_PARTS.contains(&part.name))
+    parts::of_test(test.name()).is_some_and(|part| !UNGRADED_PARTS.contains(&part.name.as_str()))
 }
 
 /// Whether it counts if `test` flags `bug`.

@@ -95,8 +95,8 @@ fn check_listed_bugs_exist(grade_file: &GradeFile, gallery: &[Bug]) -> Result<()
 /// Derives each test's part of the labs from its name, because the grade file selects by part.
 fn assign_parts(tests: &mut [Test]) {
     for test in tests {
-        let part = PARTS.iter().find(|part| test.name().contains(part.filter));
-        test.part = part.map_or("-", |part| part.name).to_owned();
+        let part = PARTS.iter().find(|part| test.name().contains(&part.filter));
+        test.part = part.map_or("-", |part| &part.name).to_owned();
     }
 }
 
@@ -111,7 +111,7 @@ fn is_graded(bug: &Bug, grade_file: &GradeFile) -> bool {
     PARTS
         .iter()
         .filter(|part| grade_file.items.iter().any(|item| item.pattern() == part.name))
-        .any(|part| bug.tests.iter().any(|package| part.packages.contains(&package.as_str())))
+        .any(|part| bug.tests.iter().any(|package| part.packages.contains(package)))
 }
 
 /// Where a bug has lost points.

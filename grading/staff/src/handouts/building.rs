@@ -60,7 +60,7 @@ pub fn build(arguments: &[&str]) -> Result<Build> {
 
 /// Crates that the handout in the current folder would build twice.
 pub fn built_twice(root: &Path) -> Result<Vec<String>> {
-    let packages: BTreeSet<_> = parts::PARTS.iter().flat_map(|part| part.packages).collect();
+    let packages: BTreeSet<_> = parts::PARTS.iter().flat_map(|part| &part.packages).collect();
     let mut check = std::process::Command::new("bash");
     let checked = check.arg(root.join(FEATURES)).args(packages).output().context(FEATURES)?;
     let text = String::from_utf8_lossy(&checked.stderr);

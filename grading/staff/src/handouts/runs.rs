@@ -21,13 +21,13 @@ const TIMING_RETRIES: usize = 2;
 /// How many lines of a test's output a problem quotes.
 const QUOTED_LINES: usize = 6;
 
-/// Each test must fail quickly, and for the right reason.
-pub fn check_stub_failures(tests: &[Test], part: &Part) -> Result<Vec<String>> {
-    let stub_prefix = format!("{}: ", part.name.to_uppercase());
+/// Each test must fail quickly, and at a stub of one of these `parts`.
+pub fn check_stub_failures(tests: &[Test], parts: &[&Part]) -> Result<Vec<String>> {
+    let labels: Vec<String> = parts.iter().map(|part| part.name.to_uppercase() + ": ").collect();
     let mut problems = Vec::new();
     for test in tests {
         let TimedRun { passed, text, cpu } = run_timed(test)?;
-        if passed || !text.contains(&stub_prefix) {
+        if passed || !labels.iter().any(|label| text.contains(label)) {
             let wrong = if passed {
                 "passes without a solution"
             } else {
@@ -138,7 +138,7 @@ mod tests {
     fn the_failures_of_stubs_stay_out_of_the_users_folder() {
         let folder = tempfile::tempdir().unwrap();
         let test = script_as_test(folder.path(), "printf %s \"$LAB_RUNS\" >runs; exit 1");
-        check_stub_failures(&[test], &parts::PARTS[2]).unwrap();
+        check_stub_failures(&[test], &[parts::PARTS[2]]).unwrap();
         let runs = PathBuf::from(fs::read_to_string(folder.path().join("runs")).unwrap());
         assert!(runs.is_absolute() && runs != runner::runs_folder(), "{}", runs.display());
     }

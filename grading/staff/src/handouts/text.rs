@@ -16,6 +16,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use handout::{Asked, File, LeftOut, Plan, Track};
+use lab::parts::LABS;
 
 use super::ALL_PARTS;
 
@@ -25,7 +26,7 @@ const MIN_LEAK_LENGTH: usize = 30;
 /// The solution of lab 3 in the course track.
 const COURSE_RAFT: &str = "solutions/raft";
 
-/// The folder from which skeletons come.
+/// The folder from which skeletons come, unless a lab's entry names another one.
 const SKELETONS: &str = "lab/handout/data";
 
 /// Returns a line for each problem in these tracks, which are the editions of the labs.
@@ -155,7 +156,9 @@ struct Occurrence<'a> {
 fn shown_lines(plan: &Plan) -> BTreeMap<&str, Occurrence<'_>> {
     let mut shown = BTreeMap::new();
     for (path, file) in &plan.files {
-        let is_skeleton = file.source.starts_with(SKELETONS);
+        let of_entries = LABS.labs.iter().filter_map(|lab| lab.stubs.as_deref());
+        let is_skeleton =
+            of_entries.chain([SKELETONS]).any(|folder| file.source.starts_with(folder));
         for (line_number, line) in (1..).zip(file.text().lines()) {
             shown.entry(normalise(line)).or_insert(Occurrence { path, line_number, is_skeleton });
         }
@@ -218,11 +221,9 @@ mod tests {
         };
         let file = File { source: "raft/src/lib.rs".into(), bytes: shown.into() };
         let plan = Plan {
-            parts: Vec::new(),
             files: BTreeMap::from([(file.source.clone(), file)]),
-            editable: Vec::new(),
             left_out: cut.lines().map(left_out).collect(),
-            common: Vec::new(),
+            ..Plan::default()
         };
 
         find_leaks(&plan).len()

@@ -13,8 +13,12 @@ use crate::course::{Course, SERVER};
 use crate::environment::isolated;
 use crate::text;
 
-const HANDOUT: &str = "common = []\n[[part]]\nname = '2'\ntitle = 'a server'\n[[layer]]\n\
-                       when = 'all'\nkeep = ['Cargo.toml', 'kvsrv/']\neditable = ['kvsrv/src/']\n";
+const HANDOUT: &str =
+    "common = []\n[[layer]]\nwhen = 'all'\nkeep = ['Cargo.toml']\neditable = ['kvsrv/src/']\n";
+
+const LABS: &str = r#"{"suites": [], "labs": [
+    {"lab": "2", "crate": "kvsrv", "guide": "guide.md", "parts": [{"part": "2", "title": "a server"}]}
+]}"#;
 
 const MANIFEST: &str =
     "[workspace]\nmembers = []\ndependencies = {}\n[workspace.package]\nversion = \"0.1.0\"\n";
@@ -36,6 +40,8 @@ impl Office {
     pub fn new() -> Office {
         let files = Course::new();
         files.write("lab/handout/data/handout.toml", HANDOUT);
+        files.write("lab/labs.json", LABS);
+        files.write("guide.md", "");
         files.write("Cargo.toml", MANIFEST);
         files.write("Cargo.lock", "");
         files.write(SERVER, "// to do\n");

@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lab::parts::PARTS;
-
 use crate::course::Course;
 use crate::environment::isolated;
 use crate::office::entries;
@@ -27,7 +25,7 @@ fn locked_dependencies() -> BTreeMap<String, BTreeSet<String>> {
 #[test]
 fn the_labs_build_neither_tls_nor_grpc() {
     let needs = locked_dependencies();
-    let mut todo: Vec<&str> = PARTS.iter().flat_map(|part| part.packages).copied().collect();
+    let mut todo: Vec<&str> = lab::parts::packages().collect();
     todo.push("lab");
     let mut built = BTreeSet::new();
     while let Some(package) = todo.pop() {

@@ -1,5 +1,6 @@
 //! Handouts as they are written: their files, their repository and their documents.
 
+mod entries;
 mod git;
 mod learner;
 mod machines;

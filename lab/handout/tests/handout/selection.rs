@@ -32,7 +32,7 @@ fn a_handout_has_only_the_labs_that_were_asked_for() {
         for (name, guide) in [("mapreduce", "1-mapreduce.md"), ("shardkv", "5-shards.md")] {
             let wanted = optional_crates.contains(&name);
             assert_eq!(has_path(&plan, name), wanted, "{labs}");
-            for path in ["Cargo.toml", "lab/src/parts.rs"] {
+            for path in ["Cargo.toml", "lab/labs.json"] {
                 assert_eq!(text(path).contains(&format!("{name:?}")), wanted, "{labs}: {path}");
             }
             assert_eq!(text("docs/labs/overview.md").contains(guide), wanted, "{labs}");

@@ -41,7 +41,10 @@ struct TimedTest {
 impl TimedTest {
     /// The position of its part among the labs. A test without a part comes last.
     fn part_index(&self) -> usize {
-        PARTS.iter().position(|part| self.test.name().ends_with(part.filter)).unwrap_or(PARTS.len())
+        PARTS
+            .iter()
+            .position(|part| self.test.name().ends_with(&part.filter))
+            .unwrap_or(PARTS.len())
     }
 }
 
@@ -121,7 +124,7 @@ impl Suite {
             .tests
             .iter()
             .filter(|timed| bug.tests.contains(&timed.test.package))
-            .filter(|timed| part.is_none_or(|part| timed.test.name().contains(part.filter)))
+            .filter(|timed| part.is_none_or(|part| timed.test.name().contains(&part.filter)))
             .partition(|timed| timed.cpu_s <= QUICK_S);
 
         let switches: Vec<String> = switches.iter().map(usize::to_string).collect();

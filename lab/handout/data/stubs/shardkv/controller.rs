@@ -70,6 +70,7 @@ impl ShardController {
     /// # Errors
     /// [`ControllerError`].
     pub fn change_config_to(&self, new: &ShardConfig) -> Result<Change, ControllerError> {
+        // 5C: of several controllers that want to make a change, only one may.
         todo!("5A: freeze, install and delete each shard that moves, and store {new}")
     }
 }

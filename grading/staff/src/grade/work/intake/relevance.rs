@@ -59,7 +59,7 @@ impl<'a> Relevance<'a> {
     /// The crates of the labs are known by their folders, even if they come without manifests.
     fn is_in_other_lab(&self, path: &str) -> bool {
         let Some((folder, _)) = path.split_once("/src/") else { return false };
-        PARTS.iter().any(|part| part.packages.contains(&folder))
+        PARTS.iter().any(|part| part.packages.iter().any(|package| package == folder))
             && !self.handout.editable.iter().any(|place| lies_in(place, folder))
     }
 }

@@ -1,0 +1,216 @@
+//! A lab that staff add with one entry in `lab/labs.json`, and the mistakes that they can make.
+//!
+//! Nothing is compiled here, so the lab's files only look like Rust. `.ci/own-lab` builds and grades
+//! a real one.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use lab_arguments::labs::Labs;
+use tempfile::TempDir;
+
+use crate::git;
+
+const LIST: &str = "lab/labs.json";
+const MANIFEST: &str = "votes/Cargo.toml";
+const SOLUTION: &str = "votes/src/server.rs";
+const STUB: &str = "votes/stubs/server.rs";
+const TESTS: &str = "votes/tests/lab/main.rs";
+
+/// Its number is one that the staff who run these tests are unlikely to have taken.
+const ENTRY: &str = r#""labs": [{
+  "lab": "61", "crate": "votes", "guide": "docs/labs/votes.md", "builds_on": "2-4",
+  "stubs": "votes/stubs", "given": ["lib.rs"],
+  "parts": [{"part": "61a", "title": "count"}, {"part": "61b", "title": "count again"}]
+},"#;
+
+const FILES: [(&str, &str); 8] = [
+    ("docs/labs/votes.md", "# Votes\n"),
+    (
+        MANIFEST,
+        "[package]\nname = \"votes\"\n[dependencies]\nlabrpc.workspace = true\n\
+         rsm.workspace = true\n[dev-dependencies]\ntester.workspace = true\n",
+    ),
+    ("votes/src/lib.rs", "mod server;\n"),
+    (SOLUTION, "mod tally;\nuse rsm::{Rsm, StateMachine};\n// the answer\n"),
+    ("votes/src/server/tally.rs", "// the answer\n"),
+    (STUB, "// 61B: again\nfn count() { todo!(\"61A: count\") }\n"),
+    ("votes/stubs/server_old.rs", "// the answer\n"),
+    (TESTS, "fn once_61a() {}\nfn twice_61b() {}\n"),
+];
+
+/// A copy of the project that has the lab, with room for handouts beside it.
+struct Project {
+    folder: TempDir,
+}
+
+impl Project {
+    fn new() -> Project {
+        let project = Project { folder: tempfile::tempdir().unwrap() };
+        let root = handout::root().unwrap();
+        let read = |name: String| (name.clone(), handout::read_source(&root, &name).unwrap());
+        let files = handout::tracked(&root).unwrap().into_iter().map(read);
+        handout::write(files, &project.root()).unwrap();
+
+        handout::write(FILES, &project.root()).unwrap();
+        project.edit(LIST, "\"labs\": [", ENTRY);
+        project.edit("Cargo.toml", "members = [\n", "members = [\n    \"votes\",\n");
+        project
+    }
+
+    fn root(&self) -> PathBuf {
+        self.folder.path().join("project")
+    }
+
+    /// Replaces the first `old` in a file, and returns the file's previous text.
+    fn edit(&self, file: &str, old: &str, new: &str) -> String {
+        let path = self.root().join(file);
+        let text = fs::read_to_string(&path).unwrap();
+        assert!(text.contains(old), "{file} lacks {old}");
+        fs::write(path, text.replacen(old, new, 1)).unwrap();
+        text
+    }
+
+    /// Runs `cargo handout` with `options` and the folder `name`. Returns that, or else the error.
+    fn handout(&self, options: &str, name: &str) -> Result<PathBuf, String> {
+        let out = self.folder.path().join(name);
+        let mut command = git::isolated(env!("CARGO_BIN_EXE_handout"));
+        command.current_dir(self.root()).args(options.split(' ')).arg(&out);
+        let output = command.output().unwrap();
+        if output.status.success() {
+            Ok(out)
+        } else {
+            Err(String::from_utf8_lossy(&output.stderr).into_owned())
+        }
+    }
+}
+
+fn read(handout: &Path, file: &str) -> String {
+    fs::read_to_string(handout.join(file)).unwrap()
+}
+
+fn assert_has_the_stubs(handout: &Path) {
+    assert_eq!(read(handout, SOLUTION), FILES[5].1);
+    for withheld in ["votes/src/server/tally.rs", "votes/src/server_old.rs", "votes/stubs"] {
+        assert!(!handout.join(withheld).exists(), "{withheld}");
+    }
+    for given in ["votes/src/lib.rs", MANIFEST, TESTS, "docs/labs/votes.md"] {
+        assert!(handout.join(given).exists(), "{given}");
+    }
+    let row = "| [61B](docs/labs/votes.md) | count again | `cargo lab test 61b` |";
+    assert!(read(handout, "README.md").contains(row));
+
+    // The grader takes these files, so it never reads a student's copy of the entry.
+    let editable = read(handout, handout::EDITABLE);
+    assert!(editable.contains("votes/src/\n") && !editable.contains("lab/"), "{editable}");
+
+    // This is how the handout's `cargo lab` finds the tests.
+    let list = Labs::parse(&read(handout, LIST)).unwrap();
+    assert!(list.named_by("61a")[0].has_test("votes", "once_61a"));
+}
+
+#[test]
+fn one_entry_gives_the_handout_its_stubs_or_its_solution() {
+    let project = Project::new();
+    assert_has_the_stubs(&project.handout("--labs 61 --solved 2-4 --out", "stubs").unwrap());
+
+    let solved = project.handout("--labs 61 --solved 2-61 --out", "solved").unwrap();
+    assert!(read(&solved, "votes/src/server/tally.rs").contains("the answer"));
+    assert!(!solved.join("votes/stubs").exists());
+    assert!(!solved.join("kvraft/src/append").exists(), "the range has taken in the classic lab");
+
+    let refusal = project.handout("--labs 61b --solved 2-61a --out", "half").unwrap_err();
+    assert!(refusal.contains("lab 61: it can only be solved as a whole"), "{refusal}");
+}
+
+#[test]
+fn other_handouts_lack_the_lab_until_an_update_adds_it() {
+    if git::is_missing() {
+        return;
+    }
+    let project = Project::new();
+    let labs = project.handout("--labs 2-4 --out", "labs").unwrap();
+    assert!(!labs.join("votes").exists() && !labs.join("docs/labs/votes.md").exists());
+    for file in ["Cargo.toml", LIST, "README.md"] {
+        assert!(!read(&labs, file).contains("votes"), "{file}");
+    }
+
+    project.handout("--labs 2-4,61 --update", "labs").unwrap();
+    assert_has_the_stubs(&labs);
+    assert!(read(&labs, "Cargo.toml").contains("\"votes\","));
+
+    // A later update keeps the lab, and cannot solve it.
+    project.handout("--update", "labs").unwrap();
+    project.handout("--solved 61 --update", "labs").unwrap_err();
+    assert_has_the_stubs(&labs);
+}
+
+#[test]
+fn a_lab_brings_the_labs_that_it_builds_on() {
+    let project = Project::new();
+    project.edit(LIST, "\"builds_on\": \"2-4\",\n  \"stubs\"", "\"builds_on\": \"5\", \"stubs\"");
+    let labs = project.handout("--labs 61 --out", "labs").unwrap();
+    assert!(read(&labs, "shardkv/src/clerk.rs").contains("todo!(\"5A: "));
+    assert!(!labs.join("mapreduce").exists());
+}
+
+#[test]
+fn each_mistake_is_refused_with_its_cause() {
+    let tester = "tester.workspace = true\n";
+    // The file, its text, the mistake in place of that text, and words of the message.
+    let mistakes = [
+        (LIST, "\"given\"", "\"gvien\"", "unknown field `gvien`"),
+        (LIST, "\"guide\": \"docs/labs/votes.md\",", "", "missing field `guide`"),
+        (LIST, "votes.md", "vote.md", "its guide docs/labs/vote.md is missing"),
+        (LIST, "\"crate\": \"votes\"", "\"crate\": \"vote\"", "its crate is missing"),
+        (LIST, "\"crate\": \"votes\"", "\"crate\": \"kvraft\"", "needs its own"),
+        (LIST, "\"lab\": \"61\"", "\"lab\": \"Lab 61\"", "its name must be a number"),
+        (LIST, "\"61b\"", "\"62b\"", "must be called 61b"),
+        (LIST, "\"2-4\"", "\"kv3\"", "only on earlier labs"),
+        (LIST, "\"2-4\"", "\"3\"", "depends on rsm, in which students write lab 4"),
+        (LIST, "\"stubs\": \"votes/stubs\",", "", "part 61a has no stubs"),
+        (LIST, "votes/stubs", "votes/stub", "its stubs are missing"),
+        (LIST, "votes/stubs", "votes/src", "apart from the solution"),
+        (LIST, "[\"lib.rs\"]", "[]", "votes/src/lib.rs is neither among the stubs nor"),
+        (LIST, "[\"lib.rs\"]", "[\"lib.rs\", \"clerk.rs\"]", "there is no votes/src/clerk.rs"),
+        ("Cargo.toml", "    \"votes\",\n", "", "to the members in Cargo.toml"),
+        ("votes/src/lib.rs", "mod", "mod clerk;\nmod", "votes/src/clerk.rs is neither"),
+        (SOLUTION, FILES[3].1, FILES[5].1, "is a copy of the solution"),
+        (STUB, "// 61B: again\n", "", "part 61b has no stubs"),
+        (TESTS, "twice_61b", "twice", "part 61b has no tests"),
+        (MANIFEST, "\"votes\"", "\"ballots\"", "give both the same name"),
+        (MANIFEST, tester, "", "lacks `tester.workspace = true`"),
+        (
+            MANIFEST,
+            tester,
+            "tester = {}\nservice-tester = {}",
+            "service-tester, which handouts do not",
+        ),
+        (SOLUTION, "Rsm, ", "Rsm, exactly_once, ", "uses `exactly_once` of rsm"),
+        (STUB, "todo!", "rsm::requests! {} todo!", "uses `requests` of rsm"),
+        (TESTS, "{}", "{ rsm.submit_within(1, 2) }", "uses `submit_within` of rsm"),
+        // Students write this loop in lab 2, which is not solved here.
+        (TESTS, "{}", "{ servers.ask_until::<A, _>() }", "uses `ask_until` of labrpc"),
+    ];
+
+    let project = Project::new();
+    for (file, old, new, cause) in mistakes {
+        let original = project.edit(file, old, new);
+        let refusal = project.handout("--labs 61 --out", "labs").expect_err(cause);
+        assert!(refusal.contains(cause) && refusal.contains(LIST), "{cause}: {refusal}");
+        fs::write(project.root().join(file), original).unwrap();
+    }
+    project.handout("--labs 61 --out", "labs").unwrap();
+}
+
+#[test]
+fn each_of_our_parts_has_tests_and_stubs_once_those_before_it_are_solved() {
+    let root = handout::root().unwrap();
+    for (part, solved) in
+        [("3b", "3a"), ("3d", "3a-3c"), ("4b", "2-4a"), ("4c", "2-4b"), ("kv3b", "2-4,kv3a")]
+    {
+        for track in handout::Track::ALL {
+            crate::plans::plan(track, part, Some(solved)).check_labs(&root).unwrap();
+        }
+    }
+}
