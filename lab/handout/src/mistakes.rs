@@ -248,10 +248,11 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_alphanumeric() && c != '_')
 }
 
-/// Whether a line of `source` that is no comment has this word.
+/// Whether `source` has this word outside of comments and strings.
 fn mentions(source: &str, name: &str) -> bool {
-    let has_word = |line: &str| line.contains(name) && words(line).any(|word| word == name);
-    source.contains(name) && source.lines().any(|line| !is_comment(line) && has_word(line))
+    let has_word = |line: &str| line.split('"').step_by(2).flat_map(words).any(|word| word == name);
+    source.contains(name)
+        && source.lines().any(|line| line.contains(name) && !is_comment(line) && has_word(line))
 }
 
 /// The `submit` in `pub fn submit(`.
