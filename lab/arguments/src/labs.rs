@@ -69,7 +69,8 @@ pub struct Part {
     /// By default, that of its lab.
     #[serde(default)]
     pub guide: String,
-    /// The packages with its tests, in `tests/lab`, from the bottom up. By default, that of its lab.
+    /// The packages with its tests, in `tests/lab`, from the bottom up. By default, that of its
+    /// lab.
     #[serde(default, rename = "crates")]
     pub packages: Vec<String>,
     /// The text that the names of its tests contain. By default `_3a` for the part `3a`.

@@ -151,7 +151,8 @@ impl FileList {
         Ok(())
     }
 
-    /// Takes out the crates and the guides of a lab, unless another lab of the handout has them too.
+    /// Takes out the crates and the guides of a lab, unless another lab of the handout has them
+    /// too.
     fn omit_lab(&mut self, lab: &Lab, handout: &Conditions<'_>) {
         let is_present = |other: &&Lab| !handout.omitted.contains(&other.name.as_str());
         let in_use: Vec<&String> =
@@ -161,8 +162,8 @@ impl FileList {
         }
     }
 
-    /// Replaces the sources of a lab with the Rust files in the folder `stubs`. Of the solution, only
-    /// what the entry lists as given stays, so a file that somebody forgets is withheld.
+    /// Replaces the sources of a lab with the Rust files in the folder `stubs`. Of the solution,
+    /// only what the entry lists as given stays, so a file that somebody forgets is withheld.
     fn put_in_stubs(&mut self, lab: &Lab, stubs: &str, tracked: &[String]) -> Result<()> {
         let folder = format!("{}/src/", lab.package);
         let mut solution = self.take(&folder);

@@ -73,8 +73,8 @@ impl LabChecker<'_> {
             let mut tests = folders.iter().flat_map(|folder| self.code_in(folder));
             ensure!(
                 tests.any(|code| code.contains(&signature)),
-                "part {name} has no tests: {}/main.rs or one of its modules needs a test whose name \
-                 ends with {}",
+                "part {name} has no tests: {}/main.rs or one of its modules needs a test whose \
+                 name ends with {}",
                 folders[0],
                 part.filter
             );
@@ -175,7 +175,8 @@ impl LabChecker<'_> {
             && !self.list.below(self.lab).iter().any(has_folder)
         {
             bail!(
-                "{} depends on {folder}, in which students write lab {}: add that lab to `builds_on`",
+                "{} depends on {folder}, in which students write lab {}: add that lab to \
+                 `builds_on`",
                 self.lab.package,
                 other.name
             );
@@ -183,8 +184,8 @@ impl LabChecker<'_> {
         Ok(())
     }
 
-    /// Refuses `code` that names an item or a method which the crate `dependency` in `folder` has in
-    /// the repository, but not in this handout.
+    /// Refuses `code` that names an item or a method which the crate `dependency` in `folder` has
+    /// in the repository, but not in this handout.
     fn check_names_in(&self, code: &str, dependency: &str, folder: &str) -> Result<()> {
         let sources = format!("{folder}/src");
         let mut declared = BTreeSet::new();

@@ -17,7 +17,8 @@ const HANDOUT: &str =
     "common = []\n[[layer]]\nwhen = 'all'\nkeep = ['Cargo.toml']\neditable = ['kvsrv/src/']\n";
 
 const LABS: &str = r#"{"suites": [], "labs": [
-    {"lab": "2", "crate": "kvsrv", "guide": "guide.md", "parts": [{"part": "2", "title": "a server"}]}
+    {"lab": "2", "crate": "kvsrv", "guide": "guide.md",
+     "parts": [{"part": "2", "title": "a server"}]}
 ]}"#;
 
 const MANIFEST: &str =

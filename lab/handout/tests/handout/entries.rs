@@ -1,7 +1,7 @@
 //! A lab that staff add with one entry in `lab/labs.json`, and the mistakes that they can make.
 //!
-//! Nothing is compiled here, so the lab's files only look like Rust. `.ci/own-lab` builds and grades
-//! a real one.
+//! Nothing is compiled here, so the lab's files only look like Rust. `.ci/own-lab` builds and
+//! grades a real one.
 
 use std::fs;
 use std::path::{Path, PathBuf};
