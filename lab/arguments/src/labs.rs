@@ -96,7 +96,7 @@ impl Part {
         self.packages.iter().any(|own| own == package) && test.contains(&self.filter)
     }
 
-    /// Whether Rust code has one of its stubs, which name it as in `todo!("3B: …")` or `// 3B: …`.
+    /// Whether Rust code has one of its stubs: a string or a comment that begins as in `3B: …`.
     pub fn has_stub_in(&self, source: &str) -> bool {
         let label = self.name.to_uppercase();
         source.contains(&format!("\"{label}: ")) || source.contains(&format!("// {label}: "))
