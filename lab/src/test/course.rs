@@ -113,7 +113,7 @@ mod tests {
     /// The text of all files below the `tests` folders of the labs' packages.
     fn sources_of_lab_tests() -> String {
         let root = crate::binaries::workspace().unwrap();
-        let packages = crate::parts::PARTS.iter().flat_map(|part| part.packages);
+        let packages = crate::parts::packages();
         let entries =
             packages.flat_map(|name| walkdir::WalkDir::new(root.join(name).join("tests")));
         entries.flatten().filter_map(|entry| fs::read_to_string(entry.path()).ok()).collect()

@@ -36,8 +36,7 @@ fn read_path(path: &Path) -> Result<Submission> {
     let editable = vec!["raft/src/raft.rs".to_owned(), "raft/src/raft/".to_owned()];
     let makefile = handout::File { source: PathBuf::new(), bytes: b"all:\n\tlab\n".to_vec() };
     let files = BTreeMap::from([("Makefile".into(), makefile)]);
-    let (parts, left_out, common) = Default::default();
-    read(path, &Plan { parts, files, editable, left_out, common })
+    read(path, &Plan { files, editable, ..Plan::default() })
 }
 
 fn zip_of(files: &[File]) -> Vec<u8> {
