@@ -21,13 +21,13 @@ const TIMING_RETRIES: usize = 2;
 /// How many lines of a test's output a problem quotes.
 const QUOTED_LINES: usize = 6;
 
-/// Each test must fail quickly, and for the right reason.
-pub fn check_stub_failures(tests: &[Test], part: &Part) -> Result<Vec<String>> {
-    let stub_prefix = format!("{}: ", part.name.to_uppercase());
+/// Each test must fail quickly, and at a stub of one of these `parts`.
+pub fn check_stub_failures(tests: &[Test], parts: &[&Part]) -> Result<Vec<String>> {
+    let labels: Vec<String> = parts.iter().map(|part| part.name.to_uppercase() + ": ").collect();
     let mut problems = Vec::new();
     for test in tests {
         let TimedRun { passed, text, cpu } = run_timed(test)?;
-        if passed || !text.contains(&stub_prefix) {
+        if passed || !labels.iter().any(|label| text.contains(label)) {
             let wrong = if passed {
                 "passes without a solution"
             } else {
@@ -72,19 +72,13 @@ fn run_timed(test: &Test) -> Result<TimedRun> {
     let run = divert_runs(&mut command).output().context("cannot start sh")?;
 
     // The last line has the user and the system time of the children, as in `0m1.25s 0m0.03s`.
+    // Read as one duration, that is their sum.
     let times = String::from_utf8_lossy(&run.stderr).replace(',', ".");
-    let cpu = times.lines().last().and_then(|line| line.split(' ').map(parse_shell_time).sum());
+    let cpu = times.lines().last().and_then(|line| humantime::parse_duration(line).ok());
     let cpu = cpu.with_context(|| format!("the shell's `times` has printed {times:?}"))?;
 
     let text = String::from_utf8_lossy(&run.stdout).into_owned();
     Ok(TimedRun { passed: run.status.success(), text, cpu })
-}
-
-/// Reads a time such as `0m1.25s`.
-fn parse_shell_time(time: &str) -> Option<Duration> {
-    let (minutes, seconds) = time.strip_suffix('s')?.split_once('m')?;
-    let seconds = 60.0 * minutes.parse::<f64>().ok()? + seconds.parse::<f64>().ok()?;
-    Duration::try_from_secs_f64(seconds).ok()
 }
 
 /// Runs each test under this many `seeds`, and returns a problem for each one that fails.
@@ -138,7 +132,7 @@ mod tests {
     fn the_failures_of_stubs_stay_out_of_the_users_folder() {
         let folder = tempfile::tempdir().unwrap();
         let test = script_as_test(folder.path(), "printf %s \"$LAB_RUNS\" >runs; exit 1");
-        check_stub_failures(&[test], &parts::PARTS[2]).unwrap();
+        check_stub_failures(&[test], &[parts::PARTS[2]]).unwrap();
         let runs = PathBuf::from(fs::read_to_string(folder.path().join("runs")).unwrap());
         assert!(runs.is_absolute() && runs != runner::runs_folder(), "{}", runs.display());
     }
