@@ -228,21 +228,10 @@ fn adapt_prose(block: &str, indent: &str, is_dead_link: &impl Fn(&str) -> bool) 
 
 /// Joins sentences into lines of at most [`LINE_WIDTH`], and indents all lines but the first.
 fn wrap(sentences: &[String], indent: &str) -> String {
-    let mut text = String::new();
-    let mut column = indent.len();
-    for word in sentences.iter().flat_map(|sentence| sentence.split(' ')) {
-        let length = word.chars().count();
-        if !text.is_empty() && column + 1 + length > LINE_WIDTH {
-            text.extend(["\n", indent]);
-            column = indent.len();
-        } else if !text.is_empty() {
-            text.push(' ');
-            column += 1;
-        }
-        text.push_str(word);
-        column += length;
-    }
-    text
+    let options = textwrap::Options::new(LINE_WIDTH.saturating_sub(indent.len()))
+        .break_words(false)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation);
+    textwrap::wrap(&sentences.join(" "), options).join(&format!("\n{indent}"))
 }
 
 /// Replaces each dead link `[label](address)` with its label.

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
+use walkdir::WalkDir;
 
 use crate::plan::File;
 
@@ -39,17 +40,11 @@ pub(crate) fn write_tree_except(
     kept: Option<&Path>,
 ) -> Result<()> {
     fs::create_dir_all(tree)?;
-    let mut folders = vec![tree.to_path_buf()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder)? {
-            let path = entry?.path();
-            if path.is_dir() {
-                if Some(path.as_path()) != kept {
-                    folders.push(path);
-                }
-            } else if !files.contains_key(path.strip_prefix(tree)?) {
-                fs::remove_file(path)?;
-            }
+    let walk = WalkDir::new(tree).into_iter();
+    for entry in walk.filter_entry(|entry| Some(entry.path()) != kept) {
+        let path = entry?.into_path();
+        if !path.is_dir() && !files.contains_key(path.strip_prefix(tree)?) {
+            fs::remove_file(path)?;
         }
     }
     write(files, tree)
