@@ -257,6 +257,37 @@ fn a_member_does_not_vote_for_an_emptied_server() {
     });
 }
 
+/// The same, but an operator has taken the empty disk for that of a new server. That server runs
+/// for election, and only the member's refusal saves the entry. It would also vote for the member,
+/// whose requests therefore stay blocked.
+///
+/// Catches: a candidate that calls itself a member although it has never heard from a leader.
+#[test]
+fn a_member_does_not_vote_for_a_server_that_is_declared_new_by_mistake() {
+    lab_test!(|| {
+        let fixture = start_with_rules("Test: a server is declared new again", 3, DEFAULT_RULES);
+        let leader = fixture.leader();
+        let [emptied, member] = fixture.others(leader);
+
+        fixture.disconnect(member);
+        fixture.commit_on_majority();
+        fixture.shut_down(leader);
+
+        fixture.block_requests(member, emptied);
+        fixture.shut_down(emptied);
+        let disk = fixture.disk(emptied);
+        disk.save(Vec::new(), None).expect("a disk without faults");
+        disk.declare_new().expect("the disk is empty");
+        fixture.restart(emptied);
+        labrt::sleep(3 * ELECTION_TIMEOUT);
+        fixture.no_leader();
+
+        fixture.restart(leader);
+        fixture.commit_on_all();
+        fixture.finish();
+    });
+}
+
 /// The leader fails while a server is recovering from it over a slow link. The third server lacks
 /// committed entries, too. Neither of them may lead before the leader is back.
 ///
