@@ -227,6 +227,18 @@ fn expose_to_deposed_leader(fixture: &Fixture, restarts: usize) -> Option<()> {
     Some(())
 }
 
+/// Commits an entry on two of three servers, and shuts the leader down. Returns that leader, the
+/// other server with the entry, and the disconnected one without it.
+fn lose_the_leader_after_one_entry(fixture: &Fixture) -> [usize; 3] {
+    let leader = fixture.leader();
+    let [with_entry, without_entry] = fixture.others(leader);
+
+    fixture.disconnect(without_entry);
+    fixture.commit_on_majority();
+    fixture.shut_down(leader);
+    [leader, with_entry, without_entry]
+}
+
 /// Two of three servers have an entry. One of them fails, and the other one loses its disk. The
 /// third server has followed the leader but has no entries yet, so a candidate's empty log is as up
 /// to date as its own. Even so, it must not vote for the server with the empty disk.
@@ -236,12 +248,7 @@ fn expose_to_deposed_leader(fixture: &Fixture, restarts: usize) -> Option<()> {
 fn a_member_does_not_vote_for_an_emptied_server() {
     lab_test!(|| {
         let fixture = start_with_rules("Test: an emptied server asks for votes", 3, DEFAULT_RULES);
-        let leader = fixture.leader();
-        let [emptied, member] = fixture.others(leader);
-
-        fixture.disconnect(member);
-        fixture.commit_on_majority();
-        fixture.shut_down(leader);
+        let [leader, emptied, member] = lose_the_leader_after_one_entry(&fixture);
 
         // A request from `member` would show the server with the empty disk that the group is not
         // new.
@@ -266,12 +273,7 @@ fn a_member_does_not_vote_for_an_emptied_server() {
 fn a_member_does_not_vote_for_a_server_that_is_declared_new_by_mistake() {
     lab_test!(|| {
         let fixture = start_with_rules("Test: a server is declared new again", 3, DEFAULT_RULES);
-        let leader = fixture.leader();
-        let [emptied, member] = fixture.others(leader);
-
-        fixture.disconnect(member);
-        fixture.commit_on_majority();
-        fixture.shut_down(leader);
+        let [leader, emptied, member] = lose_the_leader_after_one_entry(&fixture);
 
         fixture.block_requests(member, emptied);
         fixture.shut_down(emptied);

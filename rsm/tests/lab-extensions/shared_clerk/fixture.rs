@@ -146,7 +146,7 @@ pub fn recording_ends(
         .collect()
 }
 
-/// A release as one of the [`older_servers`] has received it.
+/// A release as one of the [`refusing_servers`] has received it.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ReceivedRelease {
     pub server: usize,
@@ -155,9 +155,9 @@ pub struct ReceivedRelease {
     pub opened: u64,
 }
 
-/// Starts stand-ins for servers before 0.1.9. They answer a session's first request with a large
-/// reply. Any other request is a release, which they record and answer with `NotLeader`.
-pub fn older_servers() -> (Cluster, Arc<Mutex<Vec<ReceivedRelease>>>) {
+/// Starts stand-ins for servers, which answer a session's first request with a large reply. Any
+/// other request is a release, which they record and answer with `NotLeader`.
+pub fn refusing_servers() -> (Cluster, Arc<Mutex<Vec<ReceivedRelease>>>) {
     let releases = Arc::new(Mutex::new(Vec::new()));
     let received = Arc::clone(&releases);
     let cluster = Cluster::new(ClusterOptions::new(GROUP_SIZE), move |setup: ServerSetup| {
@@ -175,6 +175,6 @@ pub fn older_servers() -> (Cluster, Arc<Mutex<Vec<ReceivedRelease>>>) {
             });
         vec![hosted([service], || {})]
     });
-    cluster.begin("Test: a release for older servers");
+    cluster.begin("Test: a release that nobody accepts");
     (cluster, releases)
 }

@@ -23,8 +23,8 @@ use rsm::exactly_once::{Call, CallError, Clerk, Server};
 use tester::{TestOptions, assert_eq, lab_test};
 
 use fixture::{
-    Fixture, Journal, LARGE_REPLY, Outcome, ReceivedRelease, new_clerk, older_servers,
-    recording_ends, servers_with_journal,
+    Fixture, Journal, LARGE_REPLY, Outcome, ReceivedRelease, new_clerk, recording_ends,
+    refusing_servers, servers_with_journal,
 };
 
 /// The latency of a slow link. A call over it takes at least twice as long.
@@ -281,14 +281,13 @@ fn a_released_request_is_not_executed_again() {
     });
 }
 
-/// Servers before 0.1.9 do not know releases, and their leader logs each copy of one. So a clerk
-/// must not keep retrying, and its release must not pass for a valid request.
+/// A dropped clerk does not retry its release, which must not pass for a valid request either.
 #[test]
-fn older_servers_get_one_release_each_which_they_cannot_execute() {
+fn servers_that_refuse_a_release_get_one_copy_each() {
     const IMPOSSIBLE_TIME: u64 = u64::MAX;
 
     lab_test!(exact_timing(), || {
-        let (cluster, releases) = older_servers();
+        let (cluster, releases) = refusing_servers();
         new_clerk(&cluster).call('a').unwrap();
         sleep(AMPLE_TIME);
 
