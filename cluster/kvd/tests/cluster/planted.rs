@@ -9,7 +9,7 @@ use kvd::client::{Client, Error};
 use porcupine::{Options, Recorder, Verdict, check_operations};
 
 use crate::clients::execute;
-use crate::disturbed::Bug;
+use crate::disturbed::{Bug, LOG_FILE_BYTES};
 use crate::model::{Input, Op, Output, StoreModel};
 use crate::processes::{Cluster, Program, followers_of};
 use crate::schedule::{heal_links, isolate};
@@ -43,6 +43,14 @@ impl Experiment {
         execute(&mut self.history, &mut client, Input { key: "k".to_owned(), op })
     }
 
+    /// Waits until all servers have caught up, and returns their leader.
+    fn wait_for_all(&self) -> usize {
+        for server in 0..3 {
+            rig::wait_until_ready(self.cluster.address(server), Duration::from_secs(30));
+        }
+        self.cluster.wait_for_leader()
+    }
+
     /// Checks whether the history is linearizable.
     fn verdict(self) -> Verdict {
         check_operations(&StoreModel, &self.recorder.history(), &Options::default())
@@ -51,19 +59,25 @@ impl Experiment {
     }
 }
 
-/// A client writes while one server is cut off. Then the power fails on all machines, and only the
-/// servers in `restarted` return. The verdict says whether a read then finds the write.
-fn power_cut(bug: Option<Bug>, restarted: &[usize]) -> Verdict {
+/// A client writes the `values` while one server is cut off. Then the power fails on all machines,
+/// and only the servers in `restarted` return. The verdict says whether a read then finds the last.
+fn power_cut(bug: Option<Bug>, values: &[&str], restarted: &[usize]) -> Verdict {
     let mut experiment = Experiment::start(bug);
     let leader = experiment.cluster.wait_for_leader();
     experiment.call(leader, Op::Put("old".into())).unwrap();
-    // A new server votes only once it has caught up, and the third one's vote is needed later.
+    experiment.wait_for_all();
+
+    // Each disk has data now, and a restart switches the bug on.
+    experiment.cluster.kill_all();
     for server in 0..3 {
-        rig::wait_until_ready(experiment.cluster.address(server), Duration::from_secs(30));
+        experiment.cluster.start_server(server);
     }
+    let leader = experiment.wait_for_all();
 
     isolate(&experiment.cluster, (leader + CUT_OFF) % 3);
-    experiment.call(leader, Op::Put("new".into())).unwrap();
+    for &value in values {
+        experiment.call(leader, Op::Put(value.into())).unwrap();
+    }
 
     // These servers keep unsynced data only in memory, so killing them acts as a power cut.
     experiment.cluster.kill_all();
@@ -79,22 +93,25 @@ fn power_cut(bug: Option<Bug>, restarted: &[usize]) -> Verdict {
 
 #[test]
 fn a_leader_that_counts_its_copy_before_the_sync_is_caught() {
-    assert_eq!(power_cut(Some(Bug::ReplyBeforeSync), &[LEADER, CUT_OFF]), Verdict::Illegal);
-    assert_eq!(power_cut(None, &[LEADER, CUT_OFF]), Verdict::Ok);
+    let verdict = |bug| power_cut(bug, &["new"], &[LEADER, CUT_OFF]);
+    assert_eq!(verdict(Some(Bug::ReplyBeforeSync)), Verdict::Illegal);
+    assert_eq!(verdict(None), Verdict::Ok);
 }
 
 #[test]
 fn a_follower_that_replies_before_its_sync_is_caught() {
-    let restarted = [UP_TO_DATE, CUT_OFF];
-    assert_eq!(power_cut(Some(Bug::FollowerRepliesBeforeSync), &restarted), Verdict::Illegal);
-    assert_eq!(power_cut(None, &restarted), Verdict::Ok);
+    let verdict = |bug| power_cut(bug, &["new"], &[UP_TO_DATE, CUT_OFF]);
+    assert_eq!(verdict(Some(Bug::FollowerRepliesBeforeSync)), Verdict::Illegal);
+    assert_eq!(verdict(None), Verdict::Ok);
 }
 
 #[test]
 fn a_missing_sync_of_the_directory_is_caught() {
-    let restarted = [LEADER, UP_TO_DATE, CUT_OFF];
-    assert_eq!(power_cut(Some(Bug::NoDirectorySync), &restarted), Verdict::Illegal);
-    assert_eq!(power_cut(None, &restarted), Verdict::Ok);
+    // The first value fills the log file, so the second one needs a new name in the directory.
+    let filler = "x".repeat(LOG_FILE_BYTES as usize);
+    let verdict = |bug| power_cut(bug, &[&filler, "new"], &[LEADER, UP_TO_DATE, CUT_OFF]);
+    assert_eq!(verdict(Some(Bug::NoDirectorySync)), Verdict::Illegal);
+    assert_eq!(verdict(None), Verdict::Ok);
 }
 
 /// Reads from a leader that is cut off, after its successor has executed a write.
