@@ -149,6 +149,7 @@ impl World {
         self.end_clients();
         let members = self.members();
         self.retire_cluster(&members);
+        self.set_may_fork(false); // a second cluster from a mistake has been stopped too
         self.start_restored_cluster(&members, backup);
 
         let counts = self.read_counts();
