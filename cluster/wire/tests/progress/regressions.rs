@@ -141,7 +141,7 @@ fn clerks_wait_for_the_reply_to_their_retry() {
         environment.upset = Upset::Burst(279);
         // Each heavy request that misses its deadline would take a large part of a short
         // measurement, whose result would then depend mostly on the seed.
-        environment.measured_requests = 250;
+        environment.measured_requests = 500;
     });
     lab_test!(options(), body);
 }
