@@ -89,7 +89,7 @@ impl Share {
 
         let add_if_others_fit =
             |used: usize| (used.saturating_sub(own_bytes) <= part.limit).then_some(used + bytes);
-        let fits = part.used.fetch_update(Relaxed, Relaxed, add_if_others_fit).is_ok();
+        let fits = part.used.try_update(Relaxed, Relaxed, add_if_others_fit).is_ok();
         if fits {
             self.charge.replace(bytes);
         }

@@ -165,7 +165,8 @@ impl LogFile<'_> {
     /// Checks that everything from `offset` on can be an unfinished write: each sector belongs to
     /// it or was never written.
     fn check_unfinished(&self, position: Position, offset: usize) -> Result<(), OpenError> {
-        for (index, sector) in self.bytes[offset..].chunks_exact(SECTOR).enumerate() {
+        let (sectors, _) = self.bytes[offset..].as_chunks::<SECTOR>();
+        for (index, sector) in sectors.iter().enumerate() {
             if position.classify(index, sector) == Sector::Wrong {
                 let problem = "checksum mismatch";
                 return Err(self.damaged(offset + index * SECTOR, problem));

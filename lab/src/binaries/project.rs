@@ -203,7 +203,7 @@ mod tests {
         let marked = |text: &str| with_marked_version(text, "x");
         assert_eq!(marked("[workspace.package]\nedition = \"2024\"\n\n[a]\nversion = \"1\""), None);
         assert_eq!(marked("version = \"1\""), None);
-        let front = "[workspace.package]\nrust-version = \"1.91\"\n";
+        let front = "[workspace.package]\nrust-version = \"1.100\"\n";
         let text = format!("{front}version = \"1.2.3\"\n");
         assert_eq!(marked(&text).unwrap(), format!("{front}version = \"1.2.3+x\"\n"));
     }

@@ -204,7 +204,7 @@ mod tests {
     /// Starts a thread, unless the system's remaining `allowance` is used up.
     fn start_within(allowance: &AtomicUsize, body: Job) -> io::Result<()> {
         let take_one = |left: usize| left.checked_sub(1);
-        let taken = allowance.fetch_update(Ordering::SeqCst, Ordering::SeqCst, take_one);
+        let taken = allowance.try_update(Ordering::SeqCst, Ordering::SeqCst, take_one);
         taken.map_err(|_| io::ErrorKind::WouldBlock)?;
         crate::threads::start_os_thread("test".into(), body)
     }

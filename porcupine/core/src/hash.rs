@@ -29,13 +29,12 @@ impl FoldHasher {
 impl Hasher for FoldHasher {
     #[inline]
     fn write(&mut self, bytes: &[u8]) {
-        let mut chunks = bytes.chunks_exact(8);
-        for chunk in &mut chunks {
-            self.mix_in(u64::from_le_bytes(chunk.try_into().expect("chunks of 8 have 8 bytes")));
+        let (words, rest) = bytes.as_chunks();
+        for word in words {
+            self.mix_in(u64::from_le_bytes(*word));
         }
 
         // The last word has its length in the top byte, to tell padding from real zeros.
-        let rest = chunks.remainder();
         if !rest.is_empty() {
             let mut word = [0; 8];
             word[..rest.len()].copy_from_slice(rest);

@@ -53,7 +53,7 @@ impl Moment {
         let date = value.date?;
         let date = calendar_date(date.year.into(), date.month.into(), date.day.into())?;
         let time = value.time?;
-        let time = time_of_day(time.hour, time.minute, time.second)?;
+        let time = time_of_day(time.hour, time.minute, time.second.unwrap_or(0))?;
         let seconds = unix_seconds(date, time, zone_of(value)?)?;
         Some(Moment { seconds, text: value.to_string() })
     }
@@ -269,6 +269,13 @@ mod tests {
 
         assert_eq!(seconds("mardi 7 avril 2026, 9:00"), seconds("2026-04-07 9:00"));
         assert_eq!(seconds("10 Oct 2026 12:00 AM"), Some(DEADLINE + MINUTE));
+    }
+
+    #[test]
+    fn a_toml_time_may_leave_out_its_seconds() {
+        let read = |text: &str| Moment::of_toml(&text.parse().unwrap()).unwrap().seconds;
+        assert_eq!(read("2026-10-09T23:59-04:00"), DEADLINE);
+        assert_eq!(read("2026-10-09T23:59:30-04:00"), DEADLINE + 30);
     }
 
     #[test]
