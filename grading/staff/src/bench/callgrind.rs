@@ -14,6 +14,18 @@ use lab::binaries::Test;
 
 use super::scratch_file;
 
+/// The functions of mimalloc through which Rust allocates, depending on size and alignment.
+const ALLOCATOR_ENTRY_POINTS: [&str; 8] = [
+    "mi_wmalloc_small",
+    "mi_malloc",
+    "mi_malloc_aligned",
+    "mi_wzalloc_small",
+    "mi_zalloc",
+    "mi_zalloc_aligned",
+    "mi_realloc",
+    "mi_realloc_aligned",
+];
+
 /// What valgrind has counted.
 #[derive(Debug, Default, PartialEq)]
 pub struct Counts {
@@ -55,7 +67,7 @@ fn read_callgrind(file: impl std::io::BufRead) -> Result<Counts> {
         let line = String::from_utf8_lossy(&line);
         if let Some(function) = line.strip_prefix("cfn=").or_else(|| line.strip_prefix("fn=")) {
             let (number, name) = function.split_once(' ').unwrap_or((function, ""));
-            if is_allocator(name) {
+            if ALLOCATOR_ENTRY_POINTS.contains(&name) {
                 allocators.insert(number.to_owned());
             }
             calls_allocator = line.starts_with("cfn=") && allocators.contains(number);
@@ -69,11 +81,6 @@ fn read_callgrind(file: impl std::io::BufRead) -> Result<Counts> {
         }
     }
     Ok(counts)
-}
-
-/// Whether Rust allocates with mimalloc through this function.
-fn is_allocator(function: &str) -> bool {
-    ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"].contains(&function)
 }
 
 #[cfg(test)]
