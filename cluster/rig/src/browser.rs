@@ -13,7 +13,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::devtools::DevTools;
-use crate::is_installed;
+use crate::{is_installed, target_folder};
 
 /// The timeout for the page to reach an expected state, which allows for a busy machine.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -48,10 +48,8 @@ pub fn browse(name: &str, page: &str, fragment: &str) -> Option<(String, String)
 
 /// Writes `page` into this test program's folder under `target/tmp`, and returns its path.
 fn save_page(name: &str, page: &str) -> PathBuf {
-    // The test program is `target/debug/deps/NAME`, three levels below `target`.
     let test = std::env::current_exe().unwrap();
-    let target = test.ancestors().nth(3).unwrap();
-    let folder = target.join("tmp").join(test.file_name().unwrap());
+    let folder = target_folder().join("tmp").join(test.file_name().unwrap());
     std::fs::create_dir_all(&folder).unwrap();
 
     let path = folder.join(name);

@@ -20,6 +20,7 @@ mod ports;
 mod process;
 mod proxy;
 mod servers;
+mod target;
 #[cfg(test)]
 mod tests;
 mod wait;
@@ -31,4 +32,5 @@ pub use ports::Ports;
 pub use process::{Process, is_installed, kill, succeeds, text, this_test};
 pub use proxy::{Conditions, Proxy};
 pub use servers::{Servers, init};
+pub use target::{profile_folder, target_folder};
 pub use wait::{wait_for, wait_for_ok, wait_until};

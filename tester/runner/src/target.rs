@@ -99,8 +99,11 @@ mod tests {
         for marked in [folder, &platform] {
             fs::write(marked.join("CACHEDIR.TAG"), "").unwrap();
         }
-        assert_eq!(target_of(&folder.join("debug/deps/lab")), Some(folder.to_owned()));
-        assert_eq!(target_of(&platform.join("debug/deps/lab")), Some(folder.to_owned()));
+        assert_eq!(target_of(&folder.join("debug/build/raft/0a/out/lab")), Some(folder.to_owned()));
+        assert_eq!(
+            target_of(&platform.join("debug/build/raft/0a/out/lab")),
+            Some(folder.to_owned())
+        );
         assert_eq!(target_of(Path::new("/bin/lab")), None);
     }
 
@@ -109,6 +112,6 @@ mod tests {
         let temporary = tempfile::tempdir().unwrap();
         let folder = temporary.path();
         fs::write(folder.join(".rustc_info.json"), "{}").unwrap();
-        assert_eq!(target_of(&folder.join("debug/deps/lab")), Some(folder.to_owned()));
+        assert_eq!(target_of(&folder.join("debug/build/raft/0a/out/lab")), Some(folder.to_owned()));
     }
 }

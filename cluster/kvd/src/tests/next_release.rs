@@ -81,8 +81,8 @@ fn spawn_server(servers: &Servers, id: usize, build: Build) {
     let options = format!("{} --log-bytes 20000", servers.options(id, 3).join(" "));
     match build {
         Build::Current => {
-            // `cargo test -p kvd` has built it, two directories above target/debug/deps/kvd-…
-            let kvd = std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("kvd");
+            // `cargo test -p kvd` has built it.
+            let kvd = rig::profile_folder().join("kvd");
             servers.spawn_founder(id, Command::new(kvd).args(options.split(' ')));
         }
         Build::Next => {

@@ -24,8 +24,7 @@ pub(super) struct Workspace {
 
 impl Workspace {
     pub(super) fn new(name: &str) -> Workspace {
-        // This program is `target/debug/deps/command-…`.
-        let target = std::env::current_exe().unwrap().ancestors().nth(3).unwrap().to_owned();
+        let target = rig::target_folder();
         let folder = target.join(format!("test-{name}"));
         // A test that was killed may have left the folder behind.
         let _ = fs::remove_dir_all(&folder);
