@@ -1,42 +1,33 @@
 //! Properties of the repository on which the labs and their grading rely.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::course::Course;
 use crate::environment::isolated;
 use crate::office::entries;
 
-/// The direct dependencies of each package in `Cargo.lock`.
-fn locked_dependencies() -> BTreeMap<String, BTreeSet<String>> {
-    let lock = include_str!("../../../../Cargo.lock").parse::<toml::Table>().unwrap();
-    let text = |value: &toml::Value| value.as_str().unwrap().to_owned();
-    let mut needs: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for package in lock["package"].as_array().unwrap() {
-        let all = package.get("dependencies").and_then(toml::Value::as_array);
-        // A dependency is given by its name, and by its version if there are several versions.
-        let names =
-            all.into_iter().flatten().map(|entry| text(entry).split(' ').next().unwrap().into());
-        needs.entry(text(&package["name"])).or_default().extend(names);
-    }
-    needs
+/// The packages that cargo builds for the tests of a `selection`, such as `--package=kvd`.
+/// `Cargo.lock` cannot tell, because it also lists the dependencies of all other platforms.
+fn packages_built_for(selection: &[String]) -> BTreeSet<String> {
+    let mut tree = lab::binaries::cargo();
+    tree.args(["tree", "--quiet", "--prefix=none"]).args(selection);
+    let output = tree.output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
+    let lines = String::from_utf8(output.stdout).unwrap();
+    lines.lines().filter_map(|line| Some(line.split_once(' ')?.0.to_owned())).collect()
 }
 
 /// A first `make test-4c` must not build the TLS and gRPC libraries of the real cluster.
 #[test]
 fn the_labs_build_neither_tls_nor_grpc() {
-    let needs = locked_dependencies();
-    let mut todo: Vec<&str> = lab::parts::packages().collect();
-    todo.push("lab");
-    let mut built = BTreeSet::new();
-    while let Some(package) = todo.pop() {
-        if built.insert(package) {
-            todo.extend(needs[package].iter().map(String::as_str));
-        }
-    }
+    let labs = lab::parts::packages().chain(["lab"]).map(|name| format!("--package={name}"));
+    let of_labs = packages_built_for(&labs.collect::<Vec<_>>());
+    let of_kvd = packages_built_for(&["--package=kvd".to_owned()]);
 
     for package in ["rustls", "ring", "tokio", "tonic"] {
-        assert!(needs.contains_key(package), "{package} has another name now");
-        assert!(!built.contains(package), "the labs build {package}");
+        assert!(of_kvd.contains(package), "{package} has another name now");
+        assert!(!of_labs.contains(package), "the labs build {package}");
     }
 }
 
