@@ -28,11 +28,14 @@ END_CHUNK_BYTES = 12  # IEND, which must stay the last chunk of a PNG file
 
 # The page of a run names lines of the sources, which move with every edit although the run stays.
 LINE_NUMBER = re.compile(r"(?<=\.rs)(:\d+)+")
+# The path of a source in the standard library changes with every release of Rust.
+COMPILER_COMMIT = re.compile(r"(?<=/rustc/)[0-9a-f]{40}")
 
 
 def hash_chunk(html: str) -> bytes:
     """Returns the PNG chunk that identifies a page."""
-    digest = hashlib.sha256(LINE_NUMBER.sub("", html).encode()).hexdigest()
+    lasting_text = COMPILER_COMMIT.sub("", LINE_NUMBER.sub("", html))
+    digest = hashlib.sha256(lasting_text.encode()).hexdigest()
     data = f"Comment\0page {digest}".encode()
     body = b"tEXt" + data
     return len(data).to_bytes(4, "big") + body + zlib.crc32(body).to_bytes(4, "big")
