@@ -19,6 +19,10 @@ jobs:
       - uses: actions/checkout@v5
       - name: Rust
         run: rustup toolchain install stable --profile minimal --component rustfmt,clippy && rustup default stable
+      # For the step `clients`.
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       # The step `newcomer` grades as the manual does, which needs a sandbox.
       - name: Allow user namespaces
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0

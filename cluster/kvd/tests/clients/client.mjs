@@ -51,8 +51,10 @@ async function connect() {
 
 function connectEtcd() {
   const { Etcd3 } = require("etcd3");
+  const address = list.split(",")[0];
   const etcd = new Etcd3({
-    hosts: `${tls ? "https" : "http"}://${list.split(",")[0]}`,
+    // With TLS, this library needs a host name (docs/servers/clients.md).
+    hosts: tls ? `https://${address.replace("127.0.0.1", "localhost")}` : `http://${address}`,
     credentials: tls && { rootCertificate: tls.ca, certChain: tls.cert, privateKey: tls.key },
     auth: password && { username: "me", password },
     ...(once && { faultHandling: { global: require("cockatiel").noop } }),
