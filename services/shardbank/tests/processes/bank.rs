@@ -1,8 +1,9 @@
 //! The bank as six real processes: the servers 1 to 3 are group 0, and 4 to 6 are group 1.
 //!
 //! The test follows account 5, which is in shard 1. A *mover* takes a shard to another group with
-//! the requests `Freeze`, `Install` and `Delete`. Each move raises the shard's *epoch*: it is
-//! created in group 0 (epoch 1), moves to group 1 (2), and comes back (3).
+//! the requests `Freeze`, `Install` and `Delete`. The shard's *epoch* grows when it is installed,
+//! and again when the mover tells it to stay. It is created in group 0 (epochs 1 and 2), moves to
+//! group 1 (3 and 4), and comes back (5 and 6).
 
 use std::ops::RangeInclusive;
 use std::process::Command;
@@ -100,8 +101,8 @@ fn check_impossible_moves_are_refused(servers: &Servers) {
 /// Moves the shard back to group 0, with crashes on the way.
 fn check_interrupted_move_is_completed(servers: &Servers) {
     // A mover crashes after its first step, and then so do all servers of the group.
-    let frozen = call_group(servers, 1, r#"{"Freeze":{"shard":1,"to":0}}"#);
-    let expected = r#"{"Freeze":{"Leaving":[0,{"shard":1,"epoch":3,"balances":{"5":120}}]}}"#;
+    let frozen = call_group(servers, 1, r#"{"Freeze":{"shard":1,"to":0,"epoch":4}}"#);
+    let expected = r#"{"Freeze":{"Leaving":[0,{"shard":1,"epoch":5,"balances":{"5":120}}]}}"#;
     assert_eq!(frozen.trim_end(), expected);
     for id in 4..=6 {
         servers.kill(id);
@@ -117,8 +118,9 @@ fn check_interrupted_move_is_completed(servers: &Servers) {
 
 /// Repeats steps of the move to group 1, after the shard has come back.
 fn check_late_requests_have_no_effect(servers: &Servers) {
-    call_group(servers, 0, r#"{"Delete":{"shard":1,"epoch":2}}"#);
-    call_group(servers, 1, r#"{"Install":{"shard":1,"epoch":2,"balances":{"5":100}}}"#);
+    call_group(servers, 0, r#"{"Freeze":{"shard":1,"to":1,"epoch":2}}"#);
+    call_group(servers, 0, r#"{"Delete":{"shard":1,"epoch":3}}"#);
+    call_group(servers, 1, r#"{"Install":{"shard":1,"epoch":3,"balances":{"5":100}}}"#);
     assert_balances(servers, [Some(123), None]);
 }
 
