@@ -117,3 +117,36 @@ fn a_lock_forwards_debug_and_default_to_its_value() {
         assert_eq!(*Mutex::<u32>::default().lock(), 0);
     });
 }
+
+/// Without a hand-over, the waiter would get the lock only if it woke between two turns by chance.
+#[test]
+fn a_loop_that_takes_a_lock_again_at_once_lets_a_waiting_thread_in() {
+    /// Each turn outlasts the wait after which a thread counts as starving.
+    const TURN_MILLIS: u64 = 20;
+    /// A waiter needs one or two turns. The rest is for a busy machine that is slow to run it.
+    const MAX_TURNS_WAITED: u64 = 50;
+    const VISITS: usize = 5;
+
+    let turns = Arc::new(Mutex::new(0));
+    let (stop, stopped) = channel::bounded::<()>(1);
+    let busy = labrt::spawn({
+        let turns = Arc::clone(&turns);
+        move || {
+            while stopped.try_recv().is_err() {
+                let mut turns = turns.lock();
+                *turns += 1;
+                labrt::sleep(ms(TURN_MILLIS));
+            }
+        }
+    });
+
+    let mut previous = 0;
+    for _ in 0..VISITS {
+        labrt::sleep(ms(TURN_MILLIS / 2)); // so that the loop has the lock again
+        let present = *turns.lock();
+        assert!(present - previous <= MAX_TURNS_WAITED, "it waited for turns {previous}..{present}");
+        previous = present;
+    }
+    stop.send(()).unwrap();
+    busy.join().unwrap();
+}

@@ -1,0 +1,110 @@
+//! Every restore resets a field that snapshots lack. So that all servers agree on it, they also
+//! reset it before their first request.
+
+use std::time::Duration;
+
+use labrt::Persister;
+use raft::offline::{Basis, begin_group};
+use rsm::exactly_once::{Clerk, ExactlyOnce, Server, Service};
+use rsm::{Options, Rsm, StateMachine};
+use serde::{Deserialize, Serialize};
+
+use crate::seeds::for_seeds;
+use crate::support::{GROUP_SIZE, empty_service, wait_for_leader};
+
+const MAX_RAFT_STATE: usize = 1000;
+
+/// Enough requests for several snapshots.
+const REQUESTS: u64 = 100;
+
+/// Replies with its two settings, of which only the first is stored.
+#[derive(Serialize, Deserialize)]
+struct Settings {
+    stored: u64,
+    #[serde(skip)]
+    unstored: u64,
+}
+
+const SETTINGS: Settings = Settings { stored: 7, unstored: 7 };
+
+impl StateMachine for Settings {
+    type Request = ();
+    type Reply = (u64, u64);
+
+    fn do_op(&mut self, (): ()) -> (u64, u64) {
+        (self.stored, self.unstored)
+    }
+}
+
+impl Service for Settings {
+    const NAME: &'static str = "Settings";
+}
+
+fn options(host: &labrpc::Host, max_raft_state: Option<usize>) -> Options {
+    let tuning = Default::default();
+    Options { peers: host.peers(), me: host.index(), persister: host.disk(), max_raft_state, tuning }
+}
+
+fn start_plain_group(group: &labrpc::Group, max_raft_state: Option<usize>) -> Vec<Rsm<Settings>> {
+    let start = |host| {
+        let server = Rsm::start(options(host, max_raft_state), SETTINGS).unwrap();
+        host.serve(server.services(empty_service()));
+        server
+    };
+    group.hosts().iter().map(start).collect()
+}
+
+/// The first reply of a service with sessions, whose only server has this `snapshot`, if any.
+fn first_reply_of_service(snapshot: Option<Vec<u8>>) -> (u64, u64) {
+    let group = labrpc::Group::new(1);
+    let host = &group.hosts()[0];
+    if let Some(snapshot) = snapshot {
+        begin_group(&host.disk(), Basis::Snapshot(snapshot)).unwrap();
+    }
+    host.serve(Server::start(options(host, Some(MAX_RAFT_STATE)), SETTINGS).unwrap().services());
+    Clerk::<Settings>::new(group.ends()).unwrap().call(()).unwrap()
+}
+
+#[test]
+fn a_server_that_installs_a_snapshot_agrees_with_those_that_have_executed_the_log() {
+    for_seeds(3, |_| {
+        let group = labrpc::Group::new(GROUP_SIZE);
+        let servers = start_plain_group(&group, Some(MAX_RAFT_STATE));
+        let leader = wait_for_leader(&servers);
+
+        group.partition(&[(leader + 1) % GROUP_SIZE]);
+        for _ in 0..REQUESTS {
+            assert_eq!(servers[leader].submit(()), Ok((7, 0)));
+        }
+        group.partition(&[]);
+        labrt::sleep(Duration::from_secs(3));
+
+        for server in &servers {
+            assert_eq!(server.with_machine(|state| (state.stored, state.unstored)), (7, 0));
+        }
+    });
+}
+
+#[test]
+fn a_group_without_snapshots_keeps_the_field() {
+    for_seeds(1, |_| {
+        let group = labrpc::Group::new(1);
+        let servers = start_plain_group(&group, None);
+        assert_eq!(servers[wait_for_leader(&servers)].submit(()), Ok((7, 7)));
+    });
+}
+
+#[test]
+fn a_service_with_sessions_resets_the_field_too() {
+    for_seeds(1, |_| assert_eq!(first_reply_of_service(None), (7, 0)));
+}
+
+/// Such a cluster has executed its log with the field, so a replay without it would change history.
+#[test]
+fn a_cluster_that_began_with_release_0_2_0_keeps_the_field_until_its_next_snapshot() {
+    for_seeds(1, |_| {
+        let machine = ExactlyOnce::new(SETTINGS);
+        let first_snapshot = Rsm::replay(Persister::new(), machine, None, |_| ()).unwrap();
+        assert_eq!(first_reply_of_service(Some(first_snapshot)), (7, 7));
+    });
+}
