@@ -119,7 +119,7 @@ pub(super) struct Handshake {
 impl Handshake {
     /// The handshake that a server sends. The caller adds the fields that describe its process.
     pub(super) fn new(stored: &Stored, disk: DiskSummary, offer: &Founders) -> Handshake {
-        let mut sent = stored.clone();
+        let mut sent = Stored { checkpoint: None, ..stored.clone() };
         // A new directory sends no roster, because it does not speak for any cluster yet.
         if stored.is_new {
             sent.roster = None;
