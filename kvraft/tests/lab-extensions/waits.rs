@@ -272,6 +272,23 @@ fn what_is_too_large_is_refused() {
     });
 }
 
+/// A clerk checks sizes by itself, so this bypasses it. After `WrongLeader`, another client would
+/// send the request to one server after the other for ever.
+#[test]
+fn a_leader_answers_too_large_to_a_request_that_does_not_fit_into_the_log() {
+    lab_test!(|| {
+        let (harness, replicas) = set_up(&GenericTest { servers: 3, ..GenericTest::new("limits") });
+        assert_eq!(harness.put(&harness.make_clerk(), "k", "v", Version::ZERO), Ok(()));
+        let leader = harness.cluster().group(0).server_name(replicas.leader());
+
+        let value = "v".repeat(rsm::MAX_REQUEST_BYTES);
+        let args = kvapi::PutArgs { key: "k".to_owned(), value, version: Version::new(1) };
+        let reply = harness.cluster().make_client().call::<kvapi::Put>(leader, &args);
+        assert_eq!(reply.map(|reply| reply.outcome), Ok(Err(Error::TooLarge)));
+        harness.cleanup();
+    });
+}
+
 /// A value cannot grow beyond the limit, and a repeated request gets the same answer.
 #[test]
 fn a_value_does_not_grow_beyond_the_limit() {

@@ -104,7 +104,7 @@ fn a_service_with_sessions_resets_the_field_too() {
 fn a_cluster_that_began_with_release_0_2_0_keeps_the_field_until_its_next_snapshot() {
     for_seeds(1, |_| {
         let machine = ExactlyOnce::new(SETTINGS);
-        let first_snapshot = Rsm::replay(Persister::new(), machine, None, |_| ()).unwrap();
+        let first_snapshot = Rsm::replay(Persister::new(), machine, |_| ()).unwrap();
         assert_eq!(first_reply_of_service(Some(first_snapshot)), (7, 7));
     });
 }

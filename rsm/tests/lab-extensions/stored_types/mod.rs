@@ -416,10 +416,9 @@ fn a_hand_written_snapshot_repairs_an_existing_group() {
 
 // ---- Restarts without sessions ----
 
-/// A new leader may fill the first entry of its term with a copy of the last request. Without
-/// sessions, that copy would be executed again, so the leader must write no such entry.
+/// Only sessions can make a copy of the last request serve as the first entry of a term.
 #[test]
-fn a_machine_without_announcements_gets_no_first_entry() {
+fn the_first_entry_of_a_term_repeats_no_request_of_a_plain_machine() {
     for_seeds(1, |_| {
         let disk = new_disk();
         let rsm = start(&disk, Snapshots::Off, empty_shop::<Sound>()).unwrap();
