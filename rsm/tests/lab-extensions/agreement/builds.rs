@@ -117,6 +117,12 @@ build!(tables: |state| -> (HashMap<String, u64>, HashSet<u64>) {
 build!(json: |state| -> Json<HashMap<String, u64>> { Json(table(state.count)) });
 build!(floats: |state| -> (f64, f64) { wobble(state.count as f64) });
 build!(hash_order: |state| -> Vec<u64> { table(state.count).into_values().collect() });
+build!(keys_in_text: |state| -> String { format!("one of {:?}", table(state.count).keys()) });
+build!(random_text: |_state| -> String { labrt::random_u64().to_string() });
+
+build!(typo: |state| -> (u64, String) { (state.count, "not enuogh".to_owned()) });
+build!(reworded: |state| -> (u64, String) { (state.count, "too few".to_owned()) });
+build!(reworded_edited: |state| -> (u64, String) { (state.count + 1, "too few".to_owned()) });
 
 build!(list: |state| -> Vec<u64> { vec![0, state.count] });
 build!(set: |state| -> BTreeSet<u64> { BTreeSet::from([0, state.count]) });
