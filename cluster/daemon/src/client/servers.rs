@@ -12,6 +12,7 @@ use labrt::Mutex;
 use labrt::channel::{Receiver, RecvTimeoutError};
 
 use super::gate::{Gate, fail_unsent};
+use super::withdrawals::{WITHDRAWN, Withdrawals};
 use crate::config::for_clients;
 use crate::membership::peer::Peer;
 use crate::membership::report;
@@ -26,6 +27,7 @@ pub(super) struct Servers {
     pub(super) given: BTreeMap<u32, String>,
     /// The addresses that are in use, by id.
     pub(super) current: Mutex<BTreeMap<u32, String>>,
+    pub(super) withdrawals: Withdrawals,
 }
 
 /// Keeps `servers` up to date until the client is dropped.
@@ -99,10 +101,18 @@ pub(super) struct Slot {
 
 impl Transport for Slot {
     fn send(&self, request: Request, answer: Answer) {
-        match self.server_id() {
-            Some(id) => self.servers.gate.send(id, request, answer),
-            None => fail_unsent(answer),
+        let Servers { gate, withdrawals, .. } = &*self.servers;
+        let is_searching = withdrawals.moves_to(self.index);
+        let Some(id) = self.server_id() else { return fail_unsent(answer) };
+        if is_searching {
+            withdrawals.ask(id, &gate.endpoint.end(id));
         }
+        gate.send(id, request, answer);
+    }
+
+    fn problem(&self) -> Option<&'static str> {
+        let id = *self.servers.current.lock_briefly().keys().nth(self.index)?;
+        self.servers.withdrawals.contains(id).then_some(WITHDRAWN)
     }
 
     fn server_id(&self) -> Option<u32> {
