@@ -7,9 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rsm::exactly_once::Requester as _;
+use rsm::exactly_once::{Requester as _, Service};
 use serde::{Deserialize, Serialize};
 use service_tester::Harness;
 
@@ -112,6 +112,77 @@ fn a_difference_is_named_by_its_path_through_any_type() {
         };
         let services = |rsm: &rsm::Rsm<Nested>| rsm.services(labrpc::Service::new("N")).into();
         Harness::custom(3, new_machine, rsm::Rsm::start, services).end();
+    });
+}
+
+/// Stores the time that a request brings, or else that of the real clock, in whole seconds.
+#[derive(Default, PartialEq, Debug, Serialize, Deserialize)]
+struct LastWrite {
+    seconds: u64,
+}
+
+fn real_seconds() -> u64 {
+    #[expect(clippy::disallowed_methods, reason = "the harness must notice this mistake")]
+    let now = SystemTime::now();
+    now.duration_since(UNIX_EPOCH).unwrap().as_secs()
+}
+
+impl rsm::StateMachine for LastWrite {
+    type Request = Option<u64>;
+    type Reply = ();
+
+    fn do_op(&mut self, seconds: Option<u64>) {
+        self.seconds = seconds.unwrap_or_else(real_seconds);
+    }
+}
+
+impl Service for LastWrite {
+    const NAME: &'static str = "LastWrite";
+}
+
+fn write_once(seconds: Option<u64>) {
+    let harness = Harness::plain(3, |_| LastWrite::default());
+    harness.clerk().call(seconds).unwrap();
+    harness.end();
+}
+
+#[test]
+fn a_state_may_hold_the_real_time_only_if_a_request_has_brought_it() {
+    assert_fails("differ after the same log entries: `seconds` is ", || write_once(None));
+    let seconds = real_seconds();
+    assert_passes(move || write_once(Some(seconds)));
+}
+
+#[test]
+fn a_stored_field_counts_even_if_partial_eq_ignores_it() {
+    #[derive(Default, Debug, Serialize, Deserialize)]
+    struct Stamped {
+        written_at: String,
+    }
+
+    impl PartialEq for Stamped {
+        fn eq(&self, _: &Stamped) -> bool {
+            true
+        }
+    }
+
+    impl rsm::StateMachine for Stamped {
+        type Request = ();
+        type Reply = ();
+
+        fn do_op(&mut self, (): ()) {
+            self.written_at = format!("{:?}", labrt::now());
+        }
+    }
+
+    impl Service for Stamped {
+        const NAME: &'static str = "Stamped";
+    }
+
+    assert_fails("differ after the same log entries: `written_at` is ", || {
+        let harness = Harness::plain(3, |_| Stamped::default());
+        harness.clerk().call(()).unwrap();
+        harness.end();
     });
 }
 
