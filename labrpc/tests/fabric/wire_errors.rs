@@ -2,7 +2,7 @@
 //! message: changing the expected text would break those clients.
 
 use labgob::Fingerprint;
-use labrpc::CallError::{Decode, Encode, Remote, UnknownMethod, UnknownService};
+use labrpc::CallError::{Decode, Encode, Remote, ServersOnly, UnknownMethod, UnknownService};
 use labrpc::{CallError, Failure};
 
 /// For errors whose cause no client looks at.
@@ -66,6 +66,7 @@ fn an_error_means_the_same_when_another_process_reports_it() {
     let no_method = UnknownMethod { service: name(), method: name(), known: Vec::new() };
     check_local_and_remote(&no_service, Failure::NoHandler);
     check_local_and_remote(&no_method, Failure::NoHandler);
+    check_local_and_remote(&ServersOnly { service: "Name", method: "Name" }, Failure::NoHandler);
 
     let bad_arguments = Failure::Arguments { known: None };
     check_local_and_remote(&Encode { what: "arguments", source: ANY_CAUSE }, bad_arguments);

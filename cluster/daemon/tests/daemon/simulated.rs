@@ -12,6 +12,7 @@ mod initial_state;
 mod members;
 mod readiness;
 mod restore;
+mod roles;
 mod sessions;
 mod settings;
 mod unreadable_state;

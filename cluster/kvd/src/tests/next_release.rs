@@ -124,7 +124,8 @@ impl Cluster {
         rig::wait_until_ready(self.servers.addresses[id], STEP_TIMEOUT);
     }
 
-    /// Sends a transaction of the next release to one server after the other.
+    /// Sends a transaction of the next release to one server after the other. Only those of that
+    /// release take it from a client, and they pass it on if another one leads.
     fn call(&self, op: Op) -> Outcome {
         let members =
             ClientOptions::parse_from(["kvd", "--cluster", &self.servers.members(SERVER_IDS)]);
@@ -234,18 +235,18 @@ fn servers_get_the_next_release_while_clients_write() {
         (0..3).map(|first| cluster.spawn_writer(first, &is_over)).collect();
 
     // While one server lacks the next release, the others can be rolled back.
-    for build in [Build::Next, Build::Current] {
-        for server in [1, 2] {
-            cluster.restart_as(server, build);
-            check_rejected(&cluster);
-        }
+    for (server, build) in [(1, Build::Next), (2, Build::Next), (1, Build::Current)] {
+        cluster.restart_as(server, build);
+        check_rejected(&cluster);
     }
+    cluster.restart_as(2, Build::Current);
 
     // The new operation is accepted only once the last server has been upgraded.
-    for server in SERVER_IDS {
-        check_rejected(&cluster);
+    for server in [1, 2] {
         cluster.restart_as(server, Build::Next);
+        check_rejected(&cluster);
     }
+    cluster.restart_as(3, Build::Next);
     assert!(matches!(cluster.call(lease()), Ok(reply) if reply.succeeded));
     is_over.store(true, Ordering::Relaxed);
     let written: Vec<u64> = clients.into_iter().map(|client| client.join().unwrap()).collect();

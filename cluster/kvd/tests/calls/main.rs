@@ -18,6 +18,7 @@ mod memory;
 mod once;
 mod operating;
 mod reference;
+mod roles;
 mod servers;
 mod strace;
 mod tls;
