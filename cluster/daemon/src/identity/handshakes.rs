@@ -197,6 +197,9 @@ impl Identity {
         // Bring the input of the rules up to date.
         state.forget_expired();
         let caller = call.as_ref().map(|(caller, _)| *caller);
+        let is_new_stranger = caller.is_some_and(|Caller { id, .. }| {
+            !stored.members.contains(&id) && !state.pending.contains_key(&id)
+        });
         if let Some((caller, handshake)) = call {
             state.receive(caller, handshake, now);
         }
@@ -207,6 +210,13 @@ impl Identity {
         }
 
         let decision = rules::decide(self.situation(&stored, state, disk, now), caller);
+
+        // The crate `wire` logs only why it refuses a member.
+        if let Err(objection @ Objection { advice: Advice::Choose(..), .. }) = &decision.ruling
+            && is_new_stranger
+        {
+            log::warn!(target: "server", "{objection}");
+        }
 
         // Carry the decision out. If the new cluster cannot be saved, none of it takes effect.
         let has_joined = stored.is_new && !decision.stored.is_new;

@@ -75,7 +75,7 @@ fn wait_for_known_cluster(situation: Situation<'_>) -> Ruling {
 }
 
 /// What to do if no member of a cluster has called, although all have had time to.
-fn advice_to_reach_cluster(situation: Situation<'_>) -> Advice {
+pub(super) fn advice_to_reach_cluster(situation: Situation<'_>) -> Advice {
     let id = situation.stored.id;
     let voters = situation.stored.voters();
     let is_absent = |other: &u32| *other != id && !situation.pending.contains_key(other);
@@ -135,7 +135,7 @@ fn assign_empty_directory(situation: Situation<'_>, ours: &mut Stored) -> Ruling
 
 /// Returns a member of the cluster that an empty directory should try to join, or else the advice
 /// on how to get a majority. Servers of several clusters may have called.
-fn choose_cluster(situation: Situation<'_>) -> Result<&Handshake, Advice> {
+pub(super) fn choose_cluster(situation: Situation<'_>) -> Result<&Handshake, Advice> {
     let id = situation.stored.id;
     let informed_peers: Vec<_> = situation
         .cluster_members()

@@ -3,6 +3,8 @@
 //! In each test, server 1 has the file `ours`, and is called by server 2 with the file `theirs`.
 //! Both have data.
 
+use std::collections::BTreeMap;
+
 use super::{Caller, Decision, Handshake, Situation, decide};
 use crate::advice::Advice;
 use crate::config::Members;
@@ -34,11 +36,16 @@ fn roster_without(number: usize) -> Option<Roster> {
 }
 
 fn decide_on_call(ours: &Stored, theirs: &Stored) -> Decision {
+    decide_on_calls(ours, &[(2, Handshake::new(theirs, DISK, &Founders::new()))].into())
+}
+
+/// The decision on the call of server 2, whose handshake is among the `pending` ones.
+fn decide_on_calls(ours: &Stored, pending: &BTreeMap<u32, Handshake>) -> Decision {
     let situation = Situation {
         stored: ours,
         disk: DISK,
         offer: &Founders::new(),
-        pending: &[(2, Handshake::new(theirs, DISK, &Founders::new()))].into(),
+        pending,
         has_waited: true,
         knows_used_cluster: false,
         raft_runs: true,
@@ -109,4 +116,44 @@ fn only_directories_from_the_same_backup_bootstrap_together() {
     let ours = restored(1, BACKUP);
     assert_eq!(decide_on_call(&ours, &restored(2, BACKUP)).offer.len(), 2);
     assert!(matches!(expect_refusal(&ours, &restored(2, OTHER_BACKUP)), Advice::Choose(..)));
+}
+
+/// Whether server 1 exits when these `callers` of another cluster have called it. It has
+/// bootstrapped a cluster by itself from a backup. The other cluster has these voters and learners.
+fn gives_way(callers: &[u32], voters: &[u32], learners: &[u32]) -> bool {
+    let mut ours = Stored::new("test", 1, &[1], Some(Origin::Backup(7)));
+    ours.restored = Some((0, 0));
+    ours.assign_to_cluster(&[(1, ours.epoch.dir)].into());
+
+    let members = voters.iter().chain(learners).map(|id| (*id, String::new())).collect();
+    let mut roster = Roster::initial(&members);
+    for peer in roster.peers.iter_mut().filter(|peer| learners.contains(&peer.id)) {
+        peer.role = Role::Learner;
+    }
+    let handshake = |id: &u32| {
+        let members = members.keys().copied().collect();
+        let theirs = Stored { members, roster: Some(roster.clone()), ..member(*id) };
+        (*id, Handshake::new(&theirs, DISK, &Founders::new()))
+    };
+
+    let decision = decide_on_calls(&ours, &callers.iter().map(handshake).collect());
+    assert_eq!(decision.stored, ours);
+    decision.ruling.unwrap_err().must_exit
+}
+
+#[test]
+fn a_server_gives_way_to_a_majority_that_counts_it_as_a_member() {
+    assert!(gives_way(&[2, 3], &[1, 2, 3], &[]));
+    assert!(gives_way(&[2, 3, 4], &[1, 2, 3, 4, 5], &[]));
+    assert!(gives_way(&[2, 3], &[2, 3, 4], &[1]));
+}
+
+#[test]
+fn a_server_gives_way_to_no_single_server_and_no_minority() {
+    assert!(!gives_way(&[2], &[1, 2], &[]));
+    assert!(!gives_way(&[2], &[1, 2, 3], &[]));
+    assert!(!gives_way(&[2], &[2], &[1]));
+    assert!(!gives_way(&[2, 3], &[1, 2, 3, 4, 5], &[]));
+    assert!(!gives_way(&[2, 4], &[1, 2, 3], &[4]), "a learner is no part of a majority");
+    assert!(!gives_way(&[2, 3], &[2, 3, 4], &[]), "that cluster does not count server 1");
 }

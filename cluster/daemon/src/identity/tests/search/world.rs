@@ -12,8 +12,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::rc::Rc;
 
 use super::machine::{
-    BACKUP, BACKUP_HISTORY, DIR_IDS_PER_FAULT, Directory, FOREIGN_HISTORY, HistoryId, Machine,
-    OWN_HISTORY, exit_advice, new_dir, roster, used_dir,
+    BACKUP, BACKUP_HISTORY, DIR_IDS_PER_FAULT, Directory, FOREIGN_HISTORY, HistoryId,
+    INITIAL_STATE, Machine, OWN_HISTORY, exit_advice, new_dir, roster, used_dir,
 };
 use crate::advice::Advice;
 use crate::identity::rules::{Caller, Handshake, Situation, decide, majority};
@@ -42,6 +42,8 @@ pub(super) enum Step {
     /// A backup is restored on this machine only. Its roster marks every id that the machine's
     /// options lack as removed.
     Restore(u32),
+    /// `init` is run on this machine only, while it cannot reach the others.
+    Init(u32),
 }
 
 /// Why a server applies the rules.
@@ -146,6 +148,7 @@ impl World {
                     unexplored.push(next);
                 }
             }
+            world.check_one_cluster();
             world.check_recovery();
         }
         seen.len()
@@ -227,6 +230,9 @@ impl World {
                 let mut dir = self.next_dir(id, Some(BACKUP));
                 dir.stored.roster = Some(roster(MAX_ID, &self.machine(id).configured_ids));
                 self.restart_as_fault(id, Some(dir));
+            }
+            Step::Init(id) => {
+                self.restart_as_fault(id, Some(self.next_dir(id, Some(INITIAL_STATE))));
             }
         }
     }

@@ -10,7 +10,7 @@ use super::{Step, World};
 use crate::advice::Advice;
 use crate::identity::rules::{Decision, majority};
 use crate::identity::tests::search::machine::{
-    FIRST_RECOVERY_DIR_ID, Machine, OWN_HISTORY, exit_advice, new_dir,
+    BACKUP_HISTORY, FIRST_RECOVERY_DIR_ID, Machine, OWN_HISTORY, exit_advice, new_dir,
 };
 
 /// How often all servers may call each other before the cluster must serve again.
@@ -34,9 +34,12 @@ impl World {
 
             let voters = stored.voters();
             let foreign = machine.pending.keys().filter(|id| voters.contains(id)).count();
+            // A cluster that `init` or `restore` has begun also gives way to most of the members.
+            let members = machine.pending.keys().filter(|id| self.members.contains(id)).count();
+            let is_claimed = stored.restored.is_some() && members >= majority(self.members.len());
             let keeps_running = exit_advice(decision).is_none() && !decision.starts_over;
             self.check(
-                keeps_running || foreign >= majority(voters.len()),
+                keeps_running || foreign >= majority(voters.len()) || is_claimed,
                 "a foreign minority made a server exit",
             );
         }
@@ -51,6 +54,8 @@ impl World {
         let history = self.machine(id).dir.history;
         let has_copy = |other: &u32| *other != id && self.machine(*other).dir.history == history;
         match exit_advice(decision) {
+            Some(Advice::Refill(_))
+                if decision.stored.is_new && decision.stored.began_with_init() => {}
             Some(Advice::Refill(_)) => {
                 self.check(
                     self.ids().iter().any(has_copy),
@@ -64,6 +69,45 @@ impl World {
         }
     }
 
+    /// Lets all servers meet, and checks that a second cluster which `init` or `restore` has begun
+    /// does not serve beside the operator's.
+    pub(super) fn check_one_cluster(&self) {
+        let is_in_second_cluster = |id: &u32| {
+            let dir = &self.machine(*id).dir;
+            dir.stored.restored.is_some() && dir.history > Some(BACKUP_HISTORY)
+        };
+        let is_in_own_cluster = |id: &u32| self.machine(*id).dir.history == Some(OWN_HISTORY);
+        if !self.ids().iter().any(is_in_second_cluster) {
+            return;
+        }
+
+        let mut later = self.clone();
+        later.take_regular_steps();
+        let serving: Vec<u32> = later.ids().into_iter().filter(|id| later.can_serve(*id)).collect();
+        let is_split =
+            serving.iter().any(is_in_second_cluster) && serving.iter().any(is_in_own_cluster);
+        later.check(!is_split, "two clusters serve");
+    }
+
+    /// Whether server `id` runs, and is connected to a majority of its voters that has its history.
+    fn can_serve(&self, id: u32) -> bool {
+        let Machine { dir, has_exited, .. } = self.machine(id);
+        let has_history = |other: &u32| self.machine(*other).dir.history == dir.history;
+        let supporters = self.connected(id).into_iter().filter(has_history).count();
+        !has_exited && supporters >= majority(dir.stored.voters().len())
+    }
+
+    /// Lets each server call the others and commit, once.
+    fn take_regular_steps(&mut self) {
+        for step in self.regular_steps() {
+            match step {
+                // An earlier step may have made one of the two exit.
+                Step::Connect(from, to) if !self.can_call(from, to) => {}
+                step => self.take_step(step),
+            }
+        }
+    }
+
     /// Undoes all mistakes, follows all advice, and checks that all members serve again.
     pub(super) fn check_recovery(mut self) {
         for id in self.members.clone() {
@@ -74,14 +118,7 @@ impl World {
         }
 
         for round in 0..RECOVERY_ROUNDS {
-            for step in self.regular_steps() {
-                match step {
-                    // An earlier step of this round may have made one of the two exit.
-                    Step::Connect(from, to) if !self.can_call(from, to) => {}
-                    step => self.take_step(step),
-                }
-            }
-
+            self.take_regular_steps();
             if self.all_members_serve() {
                 return;
             }
