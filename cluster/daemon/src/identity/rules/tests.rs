@@ -118,11 +118,10 @@ fn only_directories_from_the_same_backup_bootstrap_together() {
     assert!(matches!(expect_refusal(&ours, &restored(2, OTHER_BACKUP)), Advice::Choose(..)));
 }
 
-/// Whether server 1 exits when these `callers` of another cluster have called it. It has
-/// bootstrapped a cluster by itself from a backup. The other cluster has these voters and learners.
-fn gives_way(callers: &[u32], voters: &[u32], learners: &[u32]) -> bool {
-    let mut ours = Stored::new("test", 1, &[1], Some(Origin::Backup(7)));
-    ours.restored = Some((0, 0));
+/// Whether server 1 exits once the `callers` have called it from another cluster, which has these
+/// voters and learners.
+fn gives_way(own_members: &[u32], callers: &[u32], voters: &[u32], learners: &[u32]) -> bool {
+    let mut ours = Stored::new("test", 1, own_members, Some(Origin::Backup(7)));
     ours.assign_to_cluster(&[(1, ours.epoch.dir)].into());
 
     let members = voters.iter().chain(learners).map(|id| (*id, String::new())).collect();
@@ -143,17 +142,23 @@ fn gives_way(callers: &[u32], voters: &[u32], learners: &[u32]) -> bool {
 
 #[test]
 fn a_server_gives_way_to_a_majority_that_counts_it_as_a_member() {
-    assert!(gives_way(&[2, 3], &[1, 2, 3], &[]));
-    assert!(gives_way(&[2, 3, 4], &[1, 2, 3, 4, 5], &[]));
-    assert!(gives_way(&[2, 3], &[2, 3, 4], &[1]));
+    assert!(gives_way(&[1], &[2, 3], &[1, 2, 3], &[]));
+    assert!(gives_way(&[1], &[2, 3, 4], &[1, 2, 3, 4, 5], &[]));
+    assert!(gives_way(&[1], &[2, 3], &[2, 3, 4], &[1]));
 }
 
 #[test]
 fn a_server_gives_way_to_no_single_server_and_no_minority() {
-    assert!(!gives_way(&[2], &[1, 2], &[]));
-    assert!(!gives_way(&[2], &[1, 2, 3], &[]));
-    assert!(!gives_way(&[2], &[2], &[1]));
-    assert!(!gives_way(&[2, 3], &[1, 2, 3, 4, 5], &[]));
-    assert!(!gives_way(&[2, 4], &[1, 2, 3], &[4]), "a learner is no part of a majority");
-    assert!(!gives_way(&[2, 3], &[2, 3, 4], &[]), "that cluster does not count server 1");
+    assert!(!gives_way(&[1], &[2], &[1, 2], &[]));
+    assert!(!gives_way(&[1], &[2], &[1, 2, 3], &[]));
+    assert!(!gives_way(&[1], &[2], &[2], &[1]));
+    assert!(!gives_way(&[1], &[2, 3], &[1, 2, 3, 4, 5], &[]));
+    assert!(!gives_way(&[1], &[2, 4], &[1, 2, 3], &[4]), "a learner is no part of a majority");
+    assert!(!gives_way(&[1], &[2, 3], &[2, 3, 4], &[]), "that cluster does not count server 1");
+}
+
+/// Servers 2 and 3 have got `init` with the options from before their cluster grew to five.
+#[test]
+fn a_server_does_not_give_way_to_a_minority_of_its_own_members() {
+    assert!(!gives_way(&[1, 2, 3, 4, 5], &[2, 3], &[1, 2, 3], &[]));
 }
