@@ -132,9 +132,9 @@ impl fmt::Display for Advice {
                  directory of a surviving one on all of them (the command `restore`)",
             ),
             Advice::RepeatInit => f.write_str(
-                "Stop the server that is wrong, move its data directory aside, and run `init` \
-                 again with the same build and settings as on the others. If those are equal, see \
-                 \"The initial state\" in docs/services/stored-types.md",
+                "Stop the server that is wrong, and run `init` again with the same build and \
+                 settings as on the others. If those are equal, see \"The initial state\" in \
+                 docs/services/stored-types.md",
             ),
             Advice::Retire => f.write_str(
                 "To use the machine again, move its data directory aside and join with a new id",

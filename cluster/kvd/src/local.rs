@@ -208,7 +208,7 @@ fn init_if_new(server_count: usize, members: &str, dir: &Path) -> anyhow::Result
     }
 
     for (id, data) in (1..).zip(data_dirs) {
-        // An earlier run may have been interrupted after some of the directories.
+        // The operator may have restored a backup.
         if !identity::is_vacant(&data)? {
             continue;
         }
@@ -216,6 +216,8 @@ fn init_if_new(server_count: usize, members: &str, dir: &Path) -> anyhow::Result
             id: Some(id),
             cluster: Some(members.parse()?),
             data: Some(data),
+            // No directory has a cluster, so `init` need not spend time listening for one.
+            listen: Some("127.0.0.1:0".to_owned()),
             ..Settings::default()
         };
         let mut options = ServerOptions::default();

@@ -31,6 +31,7 @@ pub(super) fn prepare(
 
     let mut stored = match saved.clone() {
         Some(stored) => {
+            check_options_of_init(&stored, config, dir)?;
             check_owner(&stored, config, dir)?;
             stored.check_end(dir, persister)?;
             check_no_final_exit(&stored, persister)?;
@@ -69,6 +70,22 @@ fn adjust_raft_state(
         stored.is_changed = false;
     }
     Ok(())
+}
+
+/// A directory that `init` has prepared with other options needs only another `init`, as long as it
+/// belongs to no cluster.
+fn check_options_of_init(stored: &Stored, config: &Config, dir: &Path) -> Result<(), Unfit> {
+    let Stored { cluster, id, members, .. } = stored;
+    let fits = *cluster == config.name && *id == config.id && config.members.keys().eq(members);
+    if fits || !(stored.is_new && stored.began_with_init()) {
+        return Ok(());
+    }
+    Err(Unfit(format!(
+        "`init` has prepared {} for server {id} of the cluster {cluster:?} ({}): start the server \
+         with those options, or repeat `init` with the present ones",
+        dir.display(),
+        format_ids(members)
+    )))
 }
 
 /// A directory serves only the server that created it. Otherwise Raft would count one log and one

@@ -12,6 +12,7 @@ mod search;
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use labrpc::ClientEnd;
 use labrt::net::{Listener, resolve};
 use log::{info, warn};
 use wire::tls::server_name;
@@ -19,7 +20,7 @@ use wire::tls::server_name;
 use crate::certs;
 use crate::config::{Config, Members, Settings, addresses_for_servers, for_servers};
 use crate::identity;
-use crate::membership::report::{self, Report};
+use crate::membership::report;
 use search::Search;
 
 /// The addresses of servers, by id.
@@ -63,9 +64,16 @@ pub(crate) fn find_members(
     Ok(())
 }
 
-/// Asks the other servers in `config` whether they belong to a cluster that may have executed
-/// requests. Returns the report of one that does.
-pub(crate) fn find_used_cluster(config: &Config) -> anyhow::Result<Option<Report>> {
+/// A running cluster that may have executed requests.
+pub(crate) struct UsedCluster {
+    /// The id of a member that is running.
+    pub(crate) server: u32,
+    /// The digest of the initial state, if the cluster began with `init`.
+    pub(crate) initial_state: Option<u64>,
+}
+
+/// Asks the other servers in `config` whether they belong to such a cluster.
+pub(crate) fn find_used_cluster(config: &Config) -> anyhow::Result<Option<UsedCluster>> {
     let mut others = addresses_for_servers(&config.members);
     others.remove(&config.id);
     let options = wire::Options::new(config.name.clone(), wire::CLIENT, others);
@@ -73,10 +81,15 @@ pub(crate) fn find_used_cluster(config: &Config) -> anyhow::Result<Option<Report
 
     // One slow answer can be the only one that matters, so wait for each.
     let endpoint = wire::Endpoint::for_operator(options)?;
-    let ask = |end| labrt::spawn_named("report", move || report::connect_and_ask(&end));
+    let ask = |end| labrt::spawn_named("report", move || used_cluster_at(&end));
     let questions: Vec<_> = endpoint.ends().into_iter().map(ask).collect();
-    let mut reports = questions.into_iter().filter_map(|question| question.join().ok().flatten());
-    Ok(reports.find(|report| !report.is_new && !report.is_unused))
+    Ok(questions.into_iter().find_map(|question| question.join().ok().flatten()))
+}
+
+fn used_cluster_at(end: &ClientEnd) -> Option<UsedCluster> {
+    let report =
+        report::connect_and_ask(end).filter(|report| !report.is_new && !report.is_unused)?;
+    Some(UsedCluster { server: end.server_id()?, initial_state: report.initial_state })
 }
 
 /// The options with which server `id` calls others as a client, since it may not be a member yet.

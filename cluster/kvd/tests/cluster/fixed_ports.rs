@@ -192,6 +192,8 @@ impl Servers {
         let members = self.member_entries(&[1, 2, 3]);
         for id in 1..=3 {
             self.kill(id);
+        }
+        for id in 1..=3 {
             std::fs::remove_dir_all(self.data(id)).unwrap();
             self.run_offline(id, &["restore", backup.to_str().unwrap()], &members);
         }

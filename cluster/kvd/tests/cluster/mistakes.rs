@@ -23,8 +23,15 @@ fn a_restore_on_one_server_disturbs_no_other() {
     servers.kv_member(&["replace", "3", &servers.member_entry(4)]);
     servers.put(1, "old");
 
+    // The command would refuse if it could see the others.
     let aside = servers.move_data_aside(1);
+    for id in [2, 4] {
+        servers.signal(id, "STOP");
+    }
     servers.run_offline(1, &["restore", &aside], &servers.member_entries(&[1, 2, 3]));
+    for id in [2, 4] {
+        servers.signal(id, "CONT");
+    }
     servers.run(1);
 
     servers.wait_for_log(1, "belong to different clusters");

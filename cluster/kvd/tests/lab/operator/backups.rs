@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use daemon::Exit;
 use labrt::files::SimFolder;
+use labrt::net::SimNet;
 use labrt::random_range;
 use labrt::sim::breach;
 
@@ -66,11 +67,12 @@ impl World {
         }
     }
 
-    /// Runs the command `restore` on a stopped machine, into an empty data directory.
-    pub fn run_restore(&mut self, index: usize, backup: &Backup) {
+    /// Runs the command `restore` on a stopped machine, into an empty data directory. The machine is
+    /// attached to `net` meanwhile.
+    pub fn run_restore(&mut self, index: usize, backup: &Backup, net: &SimNet) {
         self.machines[index].dir = empty_volume(self.machines[index].id);
         loop {
-            let job = self.start_restore_command(index, backup);
+            let job = self.start_restore_command(index, backup, net);
             let has_succeeded = self.await_success(&job, "restore");
 
             // Keep only what the command has synced.
@@ -87,7 +89,7 @@ impl World {
     }
 
     /// Mounts a copy of the backup on a machine, and starts `restore` there.
-    fn start_restore_command(&mut self, index: usize, backup: &Backup) -> Job<Exit> {
+    fn start_restore_command(&mut self, index: usize, backup: &Backup, net: &SimNet) -> Job<Exit> {
         let node = self.node_of(index);
         backup.dir.after_kill().mount(&node, BACKUP);
         let path = if backup.is_file { Path::new(BACKUP).join(BACKUP_FILE) } else { BACKUP.into() };
@@ -95,7 +97,7 @@ impl World {
         let program = self.program;
         let machine = &self.machines[index];
         let options = machine.options();
-        Job::start(node, &self.net, machine.host, move || program.restore(&path, &options))
+        Job::start(node, net, machine.host, move || program.restore(&path, &options))
     }
 
     /// "Back up", and "Restore" a little later. A lost machine boots afterwards.
@@ -166,7 +168,7 @@ impl World {
         let joining: Vec<usize> = members.iter().copied().filter(keeps_join).collect();
         for &index in members {
             self.machines[index].set_cluster(listed.clone());
-            self.run_restore(index, backup);
+            self.run_restore(index, backup, &self.net.clone());
         }
 
         // Forget what was known about the old cluster.

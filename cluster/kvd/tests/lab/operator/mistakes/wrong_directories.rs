@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use labrt::files::SimFolder;
+use labrt::net::SimNet;
 use labrt::random_bool;
 
 use super::{HANDSHAKE_TIME, STALE_AGE};
@@ -81,7 +82,8 @@ impl World {
         self.machines[trial[position]].dir.after_kill()
     }
 
-    /// Runs `restore` on one machine only, with whatever members its options list.
+    /// Runs `restore` on one machine only, with whatever members its options list. The machine is
+    /// cut off meanwhile, or the command would find the others and refuse.
     pub(super) fn restore_on_one(&mut self, index: usize, from_file: bool) {
         let backup = self.back_up(self.others(index)[0], from_file);
         self.settle();
@@ -97,7 +99,7 @@ impl World {
         let is_alone = machine.listed.len() == 1;
         self.set_may_fork(is_alone);
 
-        self.run_restore(index, &backup);
+        self.run_restore(index, &backup, &SimNet::new());
         self.start(index);
     }
 }
