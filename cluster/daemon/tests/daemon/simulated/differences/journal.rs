@@ -99,6 +99,9 @@ impl Serialize for Ballast {
     }
 }
 
+#[expect(clippy::disallowed_types, reason = "its order must raise no alarm")]
+type Unordered<V> = std::collections::HashMap<usize, V>;
+
 /// Defines the machine. With a `new` field, its types have grown.
 macro_rules! journal {
     ($name:ident, $item:ident $(, new $new:ident)?) => {
@@ -114,8 +117,7 @@ macro_rules! journal {
         pub struct $name<B> {
             history: Vec<u64>,
             notes: Vec<String>,
-            #[expect(clippy::disallowed_types, reason = "its order must raise no alarm")]
-            items: std::collections::HashMap<usize, $item>,
+            items: Unordered<$item>,
             ballast: Ballast,
             version: u32,
             #[serde(skip)]
@@ -127,7 +129,7 @@ macro_rules! journal {
                 $name {
                     history: Vec::new(),
                     notes: Vec::new(),
-                    items: Default::default(),
+                    items: Unordered::new(),
                     ballast: Ballast(0),
                     version: 0,
                     behaviour: PhantomData,
