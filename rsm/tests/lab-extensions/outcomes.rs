@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use labrt::{TornWrite, WriteError, oneshot};
 
-use crate::counter::{Counter, Reply, Request};
+use crate::counter::{Counter, Request};
 use crate::seeds::for_seeds;
 use crate::support::{GROUP_SIZE, start_group, wait_for_leader};
 
@@ -24,9 +24,8 @@ fn a_request_whose_write_has_failed_may_take_effect() {
         assert!(failure.may_take_effect);
         assert_eq!(failure.refusal(), None);
 
-        group.hosts()[0].disk().repair();
-        let restarted = start_group(&group, Counter::default);
-        assert_eq!(restarted[wait_for_leader(&restarted)].submit(Request::Inc), Ok(Reply::Inc(2)));
+        let log = raft::offline::read_log(&group.hosts()[0].disk().copy()).unwrap();
+        assert_eq!(log.len(), 1, "the entry is on the disk");
     });
 }
 

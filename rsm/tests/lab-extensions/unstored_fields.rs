@@ -103,7 +103,7 @@ fn a_service_with_sessions_resets_the_field_too() {
 #[test]
 fn a_cluster_that_began_with_release_0_2_0_keeps_the_field_until_its_next_snapshot() {
     for_seeds(1, |_| {
-        let machine = ExactlyOnce::new(SETTINGS);
+        let machine = ExactlyOnce::new(SETTINGS, rsm::sessions::SESSION_WINDOW);
         let first_snapshot = Rsm::replay(Persister::new(), machine, |_| ()).unwrap();
         assert_eq!(first_reply_of_service(Some(first_snapshot)), (7, 7));
     });

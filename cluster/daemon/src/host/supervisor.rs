@@ -40,7 +40,9 @@ pub(super) fn supervise<R: Running>(
         running.tick();
         repair.poll(running, group);
         if raft.state().is_leader() {
-            duties.ensure_entry_in_own_term();
+            // Until a new leader has committed an entry, its state is stale and it cannot recover
+            // other servers (§5.4.2). There may be no client to write one.
+            running.rsm().write_first_entry_of_term();
             duties.hand_over_if_disk_is_full();
         }
     });
@@ -55,17 +57,6 @@ struct LeaderDuties<'a, R> {
 }
 
 impl<R: Running> LeaderDuties<'_, R> {
-    /// A new leader learns what is committed only from an entry of its own term (§5.4.2). Until
-    /// then its state is stale and it cannot recover other servers, and there may be no client to
-    /// write such an entry.
-    fn ensure_entry_in_own_term(&self) {
-        let (term, last_entry) =
-            self.running.rsm().raft().inspect(|node| (node.term(), node.last()));
-        if last_entry.term != term {
-            self.running.write_empty_entry();
-        }
-    }
-
     /// Transfers the leadership to a voter with free disk space, if this server has none.
     fn hand_over_if_disk_is_full(&mut self) {
         if labrt::now() < self.next_handover {

@@ -19,9 +19,6 @@ pub trait Running: Send + Sync + 'static {
     /// This server's replica, through which the framework also reaches Raft.
     fn rsm(&self) -> &Rsm<Self::Machine>;
 
-    /// Proposes a log entry that changes nothing, if this server leads. Must not block.
-    fn write_empty_entry(&self);
-
     /// Does the program's own periodic work. Called every 100 ms.
     fn tick(&self) {}
 
