@@ -5,6 +5,7 @@
 //! version lacks, and removes those. A variant that the older version lacks is an error, unless it
 //! is inside a removed field.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use serde::Serialize;
@@ -12,7 +13,7 @@ use serde::de::DeserializeOwned;
 
 use super::Version;
 use super::newer_parts::{FieldId, Removal};
-use super::reading::{ReadValue, find_new_fields, read_and_drop};
+use super::reading::{ReadValue, find_newer_parts, read_and_drop};
 use crate::bytes::LengthPrefix;
 use crate::error::{Cause, Failure};
 use crate::round_trip::{Recode, recode};
@@ -70,6 +71,23 @@ pub fn encode_as<T: Serialize + DeserializeOwned + 'static>(
     downgrader.convert(encoded, definition, new_fields, limit)
 }
 
+/// Like [`encode_as`] with [`NewFields::Drop`], for a value that is already `encoded`, with any
+/// definition of `T` that this build can read.
+///
+/// # Errors
+/// Those of [`encode_as`], and those of decoding the value.
+pub fn convert<T: Serialize + DeserializeOwned + 'static>(
+    encoded: &[u8],
+    definition: Fingerprint,
+) -> Result<Vec<u8>, Error> {
+    let type_info = TypeInfo::of::<T>();
+    let mut current = Cow::Borrowed(encoded);
+    if Fingerprint::of_value(encoded) != Some(type_info.fingerprint) {
+        current = recode::<T>(encoded.to_vec(), NO_LIMIT)?.into();
+    }
+    Ok(downgrade_frame(type_info, &mut read_and_drop::<T>, &current, definition)?.bytes)
+}
+
 /// Converts encoded values of one type to its older versions. It holds functions instead of a type
 /// parameter, so that it is compiled only once.
 struct Downgrader<'a> {
@@ -83,8 +101,8 @@ struct Downgrader<'a> {
 type RemovedFields = BTreeSet<(FieldId, Vec<u8>)>;
 
 /// Bytes that were converted to an older version, and what they have lost.
-struct Downgraded {
-    bytes: Vec<u8>,
+pub(super) struct Downgraded {
+    pub(super) bytes: Vec<u8>,
     removed: RemovedFields,
 }
 
@@ -120,11 +138,10 @@ impl Downgrader<'_> {
         // order.
         let with_defaults = self.reset_new_fields(encoded, target, limit)?;
         let defaults = self.downgrade_frame(&with_defaults, target)?.removed;
-        if *removed != defaults {
-            let name = self.type_info.name.clone();
-            return Err(Error::New { name, part: "the value of a field".to_owned() });
+        match removed.symmetric_difference(&defaults).next() {
+            Some((field, _)) => Err(field.error()),
+            None => Ok(()),
         }
-        Ok(())
     }
 
     /// Returns `encoded` with defaults in the fields that the version `target` lacks. serde reveals
@@ -142,38 +159,58 @@ impl Downgrader<'_> {
         (self.recode)(bytes, limit)
     }
 
-    /// Downgrades the body of `encoded`, and puts the fingerprint and the new length before it.
     fn downgrade_frame(
         &mut self,
         encoded: &[u8],
         target: Fingerprint,
     ) -> Result<Downgraded, Error> {
-        let Some(version) = self.type_info.find_version(target) else {
-            return Err(self.type_info.wrong_type_error(0, target));
-        };
-
-        let body = &encoded[Decoder::with_limit(encoded, NO_LIMIT).body_range()?];
-        let stack = self.type_info.stack;
-        let new_body = stack.run(|| self.downgrade_body(body, &version)).map_err(convert_error)?;
-
-        let length = LengthPrefix::new(new_body.bytes.len());
-        let bytes = [&target.to_bytes(), length.as_bytes(), &new_body.bytes].concat();
-        Ok(Downgraded { bytes, removed: new_body.removed })
+        downgrade_frame(self.type_info, self.read_value, encoded, target)
     }
+}
 
-    /// Removes the fields that `version` lacks. If the body begins with a hash of the value's
-    /// structure (a witness), that is no longer valid, and is computed afresh.
-    fn downgrade_body(&mut self, body: &[u8], version: &Version) -> Result<Downgraded, Failure> {
-        let value = if self.type_info.has_witness() { witness::strip(body)? } else { body };
-        let removals = find_new_fields(version, value, self.read_value)?;
-        let Downgraded { mut bytes, removed } = remove_fields(value, removals);
+/// Removes the fields that the version `target` lacks from `encoded`, which has the current
+/// version, and puts the fingerprint and the new length before the rest.
+pub(super) fn downgrade_frame(
+    type_info: &TypeInfo,
+    read_value: &mut ReadValue<'_>,
+    encoded: &[u8],
+    target: Fingerprint,
+) -> Result<Downgraded, Error> {
+    let Some(version) = type_info.find_version(target) else {
+        return Err(type_info.wrong_type_error(0, target));
+    };
 
-        if version.has_witness {
-            let witness = witness::compute(self.type_info.walk, version, &bytes);
-            bytes.splice(0..0, witness);
-        }
-        Ok(Downgraded { bytes, removed })
+    let value = value_in(type_info, encoded)?;
+    let new_body = type_info.stack.run(|| downgrade_value(type_info, read_value, value, &version));
+    let new_body = new_body.map_err(convert_error)?;
+
+    let length = LengthPrefix::new(new_body.bytes.len());
+    let bytes = [&target.to_bytes(), length.as_bytes(), &new_body.bytes].concat();
+    Ok(Downgraded { bytes, removed: new_body.removed })
+}
+
+/// Returns the body of `encoded`, which has the current version. If that begins with a hash of the
+/// value's structure (a witness), the hash is left out.
+pub(super) fn value_in<'e>(type_info: &TypeInfo, encoded: &'e [u8]) -> Result<&'e [u8], Error> {
+    let body = &encoded[Decoder::with_limit(encoded, NO_LIMIT).body_range()?];
+    if type_info.has_witness() { witness::strip(body).map_err(convert_error) } else { Ok(body) }
+}
+
+/// Removes the fields that `version` lacks, and adds a witness if that version has one.
+fn downgrade_value(
+    type_info: &TypeInfo,
+    read_value: &mut ReadValue<'_>,
+    value: &[u8],
+    version: &Version,
+) -> Result<Downgraded, Failure> {
+    let removals = find_newer_parts(version, value, read_value)?.into_removals()?;
+    let Downgraded { mut bytes, removed } = remove_fields(value, removals);
+
+    if version.has_witness {
+        let witness = witness::compute(type_info.walk, version, &bytes);
+        bytes.splice(0..0, witness);
     }
+    Ok(Downgraded { bytes, removed })
 }
 
 /// Copies `value` without the `removals`, which must be in order and must not overlap.
@@ -191,7 +228,7 @@ fn remove_fields(value: &[u8], removals: Vec<Removal>) -> Downgraded {
 }
 
 /// Explains why a value that we have just encoded could not be read back with the older version.
-fn convert_error(failure: Failure) -> Error {
+pub(super) fn convert_error(failure: Failure) -> Error {
     match failure.into_cause() {
         Cause::NewVariant { type_name, variant } => {
             Error::New { name: type_name.to_owned(), part: format!("`{variant}`") }

@@ -8,7 +8,9 @@
 use std::ops::Range;
 
 use super::Definition;
-use crate::error::{Cause, Result};
+use crate::Error;
+use crate::error::{Cause, Failure, Result};
+use crate::names::Name;
 
 /// The parts of a current value that the older version lacks, as far as it has been read.
 #[derive(Default)]
@@ -17,7 +19,8 @@ pub(super) struct NewerParts {
     open_structs: Vec<Definition>,
     /// The fields to remove, in order. None of them is inside another.
     removals: Vec<Removal>,
-    /// The new variants, except for those inside a field that will be removed.
+    /// The new variants, except for those inside a field that will be removed. Those of one enum
+    /// have ascending indexes, so the list is no longer than the type has variants.
     new_variants: Vec<NewVariant>,
 }
 
@@ -35,12 +38,29 @@ pub(super) struct FieldId {
     fields_after: usize,
 }
 
+impl FieldId {
+    /// The error for a value that needs this field. A new field has no alias, so it is as far from
+    /// the end of the names as from the end of the fields.
+    pub(super) fn error(&self) -> Error {
+        let field = self.owner.parts[self.owner.parts.len() - 1 - self.fields_after];
+        Error::New { name: self.owner.qualified_name(), part: format!("`{field}`") }
+    }
+}
+
 /// One occurrence of a variant that the older version lacks.
-struct NewVariant {
+pub(super) struct NewVariant {
+    pub(super) definition: Definition,
+    pub(super) index: usize,
+    pub(super) name: Name,
     /// The position just after the variant's index.
-    position: usize,
+    pub(super) position: usize,
+}
+
+impl NewVariant {
     /// The error to report if the variant stays in the value.
-    cause: Cause,
+    pub(super) fn error(&self) -> Failure {
+        Cause::NewVariant { type_name: self.definition.name, variant: self.name }.into()
+    }
 }
 
 impl NewerParts {
@@ -52,9 +72,19 @@ impl NewerParts {
         self.open_structs.pop();
     }
 
-    /// Records a newer variant whose index ends at `position`.
-    pub(super) fn add_variant(&mut self, position: usize, cause: Cause) {
-        self.new_variants.push(NewVariant { position, cause });
+    /// Records a newer variant, unless the same or a later one of its enum is recorded. A field
+    /// that takes that one with it has not ended yet, so it contains this one too.
+    pub(super) fn add_variant(&mut self, variant: NewVariant) {
+        if variant.index >= self.variants_needed(variant.definition) {
+            self.new_variants.push(variant);
+        }
+    }
+
+    /// How many variants the enum `definition` must have to include the newer ones in the value. It
+    /// is 0 if the value has none.
+    pub(super) fn variants_needed(&self, definition: Definition) -> usize {
+        let last = self.new_variants.iter().rfind(|variant| variant.definition == definition);
+        last.map_or(0, |variant| variant.index + 1)
     }
 
     /// Records that `range` holds a newer field of the innermost open struct.
@@ -75,7 +105,7 @@ impl NewerParts {
     /// Returns the fields to remove, or an error if a newer variant would remain.
     pub(super) fn into_removals(self) -> Result<Vec<Removal>> {
         match self.new_variants.into_iter().next() {
-            Some(variant) => Err(variant.cause.into()),
+            Some(variant) => Err(variant.error()),
             None => Ok(self.removals),
         }
     }

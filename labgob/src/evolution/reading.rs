@@ -15,7 +15,7 @@ use std::ops::Range;
 use serde::de::DeserializeOwned;
 
 use super::guess::TrialLog;
-use super::newer_parts::{NewerParts, Removal};
+use super::newer_parts::{NewVariant, NewerParts};
 use super::shallow::read_shallow;
 use super::{Definition, Version};
 use crate::NO_LIMIT;
@@ -82,17 +82,16 @@ impl Version {
     }
 }
 
-/// Finds the fields of a current `value` that `version` lacks. Fails if the rest of the value uses
-/// a variant that `version` lacks.
-pub(super) fn find_new_fields(
+/// Finds the fields and variants in a current `value` that `version` lacks.
+pub(super) fn find_newer_parts(
     version: &Version,
     value: &[u8],
     read_value: &mut ReadValue<'_>,
-) -> Result<Vec<Removal>> {
+) -> Result<NewerParts> {
     let mut newer_parts = NewerParts::default();
     let state = VersionState { version, purpose: Purpose::Downgrade(&mut newer_parts) };
     state.read(Source::new(value, 0), NO_LIMIT, read_value).result?;
-    newer_parts.into_removals()
+    Ok(newer_parts)
 }
 
 /// The reader's extra state while it reads a value with an older version.
@@ -181,16 +180,19 @@ impl VersionState<'_> {
         index: usize,
         position: usize,
     ) -> Result<()> {
-        let new_indexes = self.version.part_count(definition)..definition.parts.len();
-        if !new_indexes.contains(&index) {
+        if index < self.version.part_count(definition) {
             return Ok(());
         }
+        // The aliases belong to the older variants, and so precede the name of a newer one.
+        let name_index = index.saturating_add(self.version.alias_count(definition));
+        let Some(&name) = definition.parts.get(name_index) else { return Ok(()) };
 
-        let cause =
-            Cause::NewVariant { type_name: definition.name, variant: definition.parts[index] };
-        let Purpose::Downgrade(newer_parts) = &mut self.purpose else { return Err(cause.into()) };
+        let variant = NewVariant { definition, index, name, position };
+        let Purpose::Downgrade(newer_parts) = &mut self.purpose else {
+            return Err(variant.error());
+        };
         // This is not an error yet, because the variant may be inside a field that will be removed.
-        newer_parts.add_variant(position, cause);
+        newer_parts.add_variant(variant);
         Ok(())
     }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use labgob::{Description, Error, NewFields, decode, encode};
+use labgob::{Description, NewFields, decode, encode};
 use serde::{Deserialize, Serialize};
 
 use super::releases::{first, second, third};
@@ -221,5 +221,6 @@ fn types_with_aliases_grow() {
     let write_old =
         |shape| encode_like(&Tile { shape, size: 3, colour: 9 }, &bytes, NewFields::Drop);
     assert_eq!(write_old(Shape::Square).as_ref(), Ok(&bytes));
-    assert!(matches!(write_old(Shape::Star), Err(Error::New { .. })));
+    let message = "`Star` of Shape does not exist in the older definition";
+    assert_eq!(write_old(Shape::Star).unwrap_err().to_string(), message);
 }

@@ -24,7 +24,8 @@ fn values_are_encoded_for_older_builds() {
     // Any other value of a new field is dropped only on request.
     let urgent = third::Request::Add { name: "x".into(), amount: 5, urgent: true, by: None };
     let refused = encode_like(&urgent, &old_bytes, NewFields::Refuse);
-    assert!(matches!(refused, Err(Error::New { .. })), "{refused:?}");
+    let message = "`urgent` of Request::Add does not exist in the older definition";
+    assert_eq!(refused.unwrap_err().to_string(), message);
     assert_eq!(encode_like(&urgent, &old_bytes, NewFields::Drop).unwrap(), old_bytes);
 
     // A new variant cannot be written at all.
