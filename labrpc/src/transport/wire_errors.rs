@@ -6,7 +6,7 @@
 
 use labgob::Fingerprint;
 
-use crate::Failure;
+use crate::{CallError, Failure};
 
 /// These two start a message, and are followed by [`ARGUMENTS`] or [`REPLY`].
 pub(crate) const CANNOT_ENCODE: &str = "cannot encode the";
@@ -18,10 +18,25 @@ pub(crate) const NO_SERVICE: &str = "the server has no service";
 /// These two form `service "Name" has no method "Name"`, at the start of a message.
 pub(crate) const SERVICE: &str = "service";
 pub(crate) const NO_METHOD: &str = "has no method";
+/// Starts a message, and is followed by the reason. Like all failures of a reply, it begins with
+/// [`CANNOT_ENCODE`] and [`REPLY`].
+pub(crate) const OLDER_CLIENT: &str =
+    "cannot encode the reply for an older client, although the handler has run: ";
 /// In [`labgob::Error::WrongType`], this precedes `Type (fingerprint)`.
 const EXPECTED: &str = ", expected ";
 
-/// Classifies an error that a server has sent. No other function may interpret such text.
+/// Turns the text of a [`CallError::OlderClient`] back into that error, on which callers act.
+#[inline]
+pub(crate) fn restore(error: CallError) -> CallError {
+    match &error {
+        CallError::Remote(text) if let Some(reason) = text.strip_prefix(OLDER_CLIENT) => {
+            CallError::OlderClient { reason: reason.to_owned() }
+        }
+        _ => error,
+    }
+}
+
+/// Classifies an error that a server has sent. No other file may interpret such text.
 pub(crate) fn classify(text: &str) -> Failure {
     let starts = |first, second| text.starts_with(&format!("{first} {second}"));
     let is_unknown_method = starts(SERVICE, "\"") && text.contains(&format!("\" {NO_METHOD} \""));

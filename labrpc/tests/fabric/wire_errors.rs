@@ -50,6 +50,9 @@ fn arguments_of_another_type_keep_their_words() {
 fn an_unusable_reply_keeps_its_words() {
     check(&Encode { what: "reply", source: ANY_CAUSE }, "cannot encode the reply", Failure::Reply);
     check(&Decode { what: "reply", source: ANY_CAUSE }, "cannot decode the reply", Failure::Reply);
+
+    let start = "cannot encode the reply for an older client, although the handler has run: ";
+    check(&CallError::OlderClient { reason: "why".to_owned() }, start, Failure::Reply);
 }
 
 /// Checks that `error` counts as `failure`, both as it is and after it has travelled as text.
