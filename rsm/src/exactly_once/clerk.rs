@@ -22,6 +22,7 @@ use labrpc::waiting::{Effect, Waiting};
 use labrpc::{ClientEnd, NoServers, Servers, Unanswered};
 use labrt::Instant;
 
+use super::mismatch::to_call_error;
 use super::pool::{Lease, Pool};
 use super::release::Release;
 use super::turns::Turns;
@@ -65,8 +66,13 @@ pub enum CallError {
     /// is unknown. The request was executed once or not at all, or may still be executed.
     #[error("the service rejects a retry, but an earlier copy may or may not take effect: {0}")]
     RetryRejected(String),
-    /// The reply cannot be sent or read, for this reason: it is too large, or the servers run a
-    /// newer build. The request was executed once or not at all, or may still be executed.
+    /// The request was executed, but its reply uses a variant that this client's build lacks, and
+    /// that the text names. Other calls are not affected.
+    #[error("the request was executed, but this client is too old for its reply: {0}")]
+    NewerReply(String),
+    /// The reply cannot be sent or read, for this reason: it is too large, or the servers have an
+    /// incompatible type for it. The request was executed once or not at all, or may still be
+    /// executed.
     #[error("the reply is unreadable, and the request may or may not take effect: {0}")]
     Unreadable(String),
 }
@@ -77,6 +83,10 @@ impl From<Unanswered> for CallError {
             Unanswered::TimedOut => CallError::TimedOut,
             Unanswered::Rejected(labrpc::CallError::Retry(error)) => {
                 CallError::RetryRejected(error.to_string())
+            }
+            // Only `Answer::Done` contains a type that can grow.
+            Unanswered::Rejected(labrpc::CallError::OlderClient { reason }) => {
+                CallError::NewerReply(reason)
             }
             Unanswered::Rejected(error) if error.failure().precedes_handler() => {
                 CallError::Rejected(error.to_string())
@@ -211,7 +221,8 @@ impl<M: Service> Clerk<M> {
     /// [`CallError::Rejected`] if the service cannot accept the request, or if
     /// [`MAX_QUEUED_CALLS`] calls are already waiting for their turn.
     /// [`CallError::RetryRejected`] if the service says so only after an unanswered attempt.
-    /// [`CallError::Unreadable`] if the reply cannot be sent or read.
+    /// [`CallError::NewerReply`] if the reply uses a variant that this client's build lacks.
+    /// [`CallError::Unreadable`] if the reply cannot be sent or read for another reason.
     pub fn call(&self, request: M::Request) -> Result<M::Reply, CallError> {
         self.call_until(labrpc::NEVER, request)
     }
@@ -371,8 +382,10 @@ impl<M: Service> Clerk<M> {
         witnessed.record_send(args.id);
         let answered =
             self.servers.ask_until_with::<Call<M>, _>(waiting, deadline, &args, final_outcome);
-        let outcome =
-            answered.await.map_err(to_call_error::<M>).and_then(|answered| answered.answer);
+        let outcome = answered
+            .await
+            .map_err(to_call_error::<M::Request, M::Reply>)
+            .and_then(|answered| answered.answer);
         client.answered(outcome.is_ok());
 
         self.update_pending_release(&mut lease, args, &outcome);
@@ -389,7 +402,7 @@ impl<M: Service> Clerk<M> {
         let is_small = |reply| labgob::encode_with_limit(reply, MAX_ABANDONED_REPLY_BYTES).is_ok();
         match outcome {
             Ok(reply) if is_small(reply) => lease.release = None,
-            Ok(_) | Err(CallError::Unreadable(_)) => {
+            Ok(_) | Err(CallError::NewerReply(_) | CallError::Unreadable(_)) => {
                 lease.release = Some(Release::of::<M>(request, Arc::clone(&self.ends)));
             }
             Err(_) => {} // the session may still hold the previous reply
@@ -445,19 +458,6 @@ fn final_outcome<R>(answer: Answer<R>, effect: Effect) -> Option<Result<R, CallE
         })),
         Answer::NotLeader => None,
     }
-}
-
-/// Converts the error of a call. If the type of the request cannot be encoded, labgob blames the
-/// [`Numbered`] around it, so this looks for the flaw in the user's own type.
-fn to_call_error<M: Service>(unanswered: Unanswered) -> CallError {
-    if let Unanswered::Rejected(error) = &unanswered
-        && let labrpc::CallError::Encode { source: labgob::Error::Unsupported { .. }, .. } = error
-        && matches!(error.failure(), labrpc::Failure::Arguments { .. })
-        && let Err(flaw) = labgob::check_type::<M::Request>()
-    {
-        return CallError::Rejected(flaw.to_string());
-    }
-    unanswered.into()
 }
 
 impl<M> fmt::Debug for Clerk<M> {

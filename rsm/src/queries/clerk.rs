@@ -17,6 +17,7 @@ use labrpc::waiting::{FirstServer, Waiting};
 use labrt::Instant;
 
 use super::{Ask, HOLD_TIME, Queries, Question, Wait};
+use crate::exactly_once::mismatch::to_call_error;
 use crate::exactly_once::witness::WitnessedCall;
 use crate::exactly_once::{Answer as Reply, CallError, Clerk};
 
@@ -30,7 +31,8 @@ impl<M: Queries> Clerk<M> {
     ///
     /// # Errors
     /// [`CallError::Rejected`] if the servers offer no queries or do not know this one, or if it
-    /// panics. [`CallError::Unreadable`] if this client cannot decode the answer.
+    /// panics. [`CallError::NewerReply`] if the answer is a variant that this client's build lacks,
+    /// and [`CallError::Unreadable`] if it cannot be sent or read for another reason.
     pub fn query(&self, query: M::Query) -> Result<Option<M::Answer>, CallError> {
         self.query_until(NEVER, query)
     }
@@ -233,6 +235,6 @@ impl<M: Queries> Clerk<M> {
             question,
             final_outcome,
         );
-        call.await?.answer
+        call.await.map_err(to_call_error::<M::Query, M::Answer>)?.answer
     }
 }

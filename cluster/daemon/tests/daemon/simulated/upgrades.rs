@@ -110,7 +110,7 @@ fn an_old_request_activates_a_build_that_adds_a_request() {
 }
 
 #[test]
-fn a_grown_reply_or_answer_needs_new_clients() {
+fn an_old_client_ignores_the_new_fields_of_a_reply_or_answer() {
     const QUERY: &str = "--query null";
     simulate_once(FIRST, |cluster| {
         start_with_100(cluster);
@@ -120,7 +120,7 @@ fn a_grown_reply_or_answer_needs_new_clients() {
 
         for read in [READ_BALANCE, QUERY] {
             cluster.program = FIRST;
-            assert_failed(&cluster.try_run("call", ALL, read), EXIT_FAILED, "unreadable");
+            assert_eq!(cluster.run("call", ALL, read).trim(), r#"{"balance":100}"#);
             cluster.program = LONGER_REPLIES;
             assert_eq!(cluster.run("call", ALL, read).trim(), r#"{"balance":100,"cents":10000}"#);
         }
