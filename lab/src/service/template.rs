@@ -27,11 +27,13 @@ impl Template {
     pub fn read(root: &Path) -> Result<Template> {
         let folder = folder(root);
         let mut files = BTreeMap::new();
-        // Editors and macOS leave hidden files, which need not be text.
-        let is_visible = |entry: &DirEntry| !entry.file_name().to_string_lossy().starts_with('.');
-        let walk = WalkDir::new(&folder).follow_links(true).into_iter();
-        for entry in walk.filter_entry(is_visible) {
-            let path = entry?.into_path();
+        for entry in WalkDir::new(&folder).follow_links(true).into_iter().filter_entry(is_source) {
+            let path = match entry {
+                Ok(entry) => entry.into_path(),
+                // A link is followed before the filter sees it, and Emacs's lock leads nowhere.
+                Err(error) if error.path().is_some_and(is_left_by_tool) => continue,
+                Err(error) => return Err(error.into()),
+            };
             if !path.is_dir() {
                 let text = strip_template_only(&read_text(&path)?);
                 files.insert(path.strip_prefix(&folder)?.to_owned(), text);
@@ -67,6 +69,16 @@ impl Template {
     }
 }
 
+fn is_source(entry: &DirEntry) -> bool {
+    !is_left_by_tool(entry.path())
+}
+
+/// Whether this is a hidden file, or an editor's backup or autosave. These need not even be text.
+fn is_left_by_tool(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.starts_with(['.', '#']) || name.ends_with('~')
+}
+
 /// The template's folder in the labs at `root`.
 pub fn folder(root: &Path) -> PathBuf {
     root.join("services").join(CRATE_NAME)
@@ -99,17 +111,41 @@ mod tests {
         template
     }
 
+    fn labs_root() -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+    }
+
+    /// Creates a root with a copy of the template, whose lines end with `line_end`.
+    fn copy_template(line_end: &str) -> tempfile::TempDir {
+        let root = tempfile::tempdir().unwrap();
+        for path in Template::read(&labs_root()).unwrap().files.keys() {
+            let text = read_text(&folder(&labs_root()).join(path)).unwrap();
+            let copy = folder(root.path()).join(path);
+            fs::create_dir_all(copy.parent().unwrap()).unwrap();
+            fs::write(copy, text.replace('\n', line_end)).unwrap();
+        }
+        root
+    }
+
     #[test]
     fn a_template_with_crlf_gives_the_same_service() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        let crlf_root = tempfile::tempdir().unwrap();
-        for path in Template::read(&root).unwrap().files.keys() {
-            let text = read_text(&folder(&root).join(path)).unwrap();
-            let copy = folder(crlf_root.path()).join(path);
-            fs::create_dir_all(copy.parent().unwrap()).unwrap();
-            fs::write(copy, text.replace('\n', "\r\n")).unwrap();
-        }
+        let root = copy_template("\r\n");
+        assert_eq!(timed_template(root.path()), timed_template(&labs_root()));
+    }
 
-        assert_eq!(timed_template(crlf_root.path()), timed_template(&root));
+    #[test]
+    #[cfg(unix)]
+    fn the_files_of_an_editor_are_left_out() {
+        let root = copy_template("\n");
+        let sources = folder(root.path()).join("src");
+        std::os::unix::fs::symlink("user@host.1234", sources.join(".#lib.rs")).unwrap();
+        for name in ["#lib.rs#", "lib.rs~", ".lib.rs.swp"] {
+            fs::write(sources.join(name), [0xff]).unwrap();
+        }
+        assert_eq!(timed_template(root.path()), timed_template(&labs_root()));
+
+        // A source file that is missing is still an error.
+        std::os::unix::fs::symlink("nowhere", sources.join("extra.rs")).unwrap();
+        assert!(Template::read(root.path()).is_err());
     }
 }
