@@ -19,11 +19,6 @@ const RESERVED: &str = "abstract alloc as async await become box break build con
     loop macro match mod move mut override priv proc_macro pub ref return self static std struct \
     super test trait true try type typeof unsafe unsized use virtual where while yield";
 
-/// Names that are private to the template's upgrade test. A machine may have one of them, because
-/// that file refers to the machine only by its full path.
-const HARMLESS_NAMES: [&str; 7] =
-    ["ALREADY", "CallResult", "FinalBuild", "LeaderProbe", "LeaderProbes", "RolledBack", "Rollout"];
-
 /// Checks `name` against the template and the labs at `root`. The error leaves it to the caller to
 /// quote the name.
 pub fn check(name: &str, root: &Path, template: &Template) -> Result<()> {
@@ -40,8 +35,7 @@ pub fn check(name: &str, root: &Path, template: &Template) -> Result<()> {
     );
 
     let type_name = name.to_upper_camel_case();
-    let collides = !HARMLESS_NAMES.contains(&type_name.as_str())
-        && template.files.values().any(|text| uses_unqualified(text, &type_name));
+    let collides = template.files.values().any(|text| uses_unqualified(text, &type_name));
     ensure!(!collides, "the template already uses {type_name}: choose another name");
     Ok(())
 }

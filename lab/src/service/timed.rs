@@ -155,36 +155,5 @@ fn requests_are"#,
     },
 ];
 
-/// The upgrade test wraps the state machine, so its wrapper must pass the time on.
-const UPGRADE_TEST: &[Edit] = &[
-    Edit {
-        old: "use rsm::exactly_once::{Server, Service};",
-        new: "use rsm::exactly_once::Service;
-use rsm::queries::Queries;
-use rsm::timed::{LogTime, Server, Timed};",
-    },
-    Edit { old: "fn start<M: Service>", new: "fn start<M: Timed>" },
-    Edit {
-        old: "    impl Service for Machine {",
-        new: "    impl Timed for Machine {
-        fn advance(&mut self, now: LogTime) {
-            self.own.advance(now);
-        }
-
-        fn next_deadline(&self) -> Option<LogTime> {
-            self.own.next_deadline()
-        }
-    }
-
-    impl Queries for Machine {
-        type Query = ();
-        type Answer = ();
-
-        fn query(&self, (): &()) -> Option<()> {
-            None
-        }
-    }
-
-    impl Service for Machine {",
-    },
-];
+/// The upgrade tests start that kind of server too.
+const UPGRADE_TEST: &[Edit] = &[Edit { old: "Upgrade::plain", new: "Upgrade::timed" }];

@@ -5,7 +5,7 @@ use tester::{ClusterOptions, fatal};
 
 /// The size of Raft's state, in bytes, at which a server takes a snapshot. It is small enough that
 /// even a short test takes snapshots and sends them to other servers.
-const DEFAULT_MAX_RAFT_STATE: usize = 2000;
+pub(crate) const DEFAULT_MAX_RAFT_STATE: usize = 2000;
 
 /// The largest `max_raft_state` that leaves a correct server room below the oracle's limit on the
 /// size of the log, which is at least 16 KiB.
