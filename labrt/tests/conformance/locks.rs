@@ -144,7 +144,10 @@ fn a_loop_that_takes_a_lock_again_at_once_lets_a_waiting_thread_in() {
     for _ in 0..VISITS {
         labrt::sleep(ms(TURN_MILLIS / 2)); // so that the loop has the lock again
         let present = *turns.lock();
-        assert!(present - previous <= MAX_TURNS_WAITED, "it waited for turns {previous}..{present}");
+        assert!(
+            present - previous <= MAX_TURNS_WAITED,
+            "it waited for turns {previous}..{present}"
+        );
         previous = present;
     }
     stop.send(()).unwrap();

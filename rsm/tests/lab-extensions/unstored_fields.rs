@@ -42,7 +42,13 @@ impl Service for Settings {
 
 fn options(host: &labrpc::Host, max_raft_state: Option<usize>) -> Options {
     let tuning = Default::default();
-    Options { peers: host.peers(), me: host.index(), persister: host.disk(), max_raft_state, tuning }
+    Options {
+        peers: host.peers(),
+        me: host.index(),
+        persister: host.disk(),
+        max_raft_state,
+        tuning,
+    }
 }
 
 fn start_plain_group(group: &labrpc::Group, max_raft_state: Option<usize>) -> Vec<Rsm<Settings>> {
@@ -96,7 +102,11 @@ fn a_group_without_snapshots_keeps_the_field() {
 
 #[test]
 fn a_service_with_sessions_resets_the_field_too() {
-    for_seeds(1, |_| assert_eq!(first_reply_of_service(None), (7, 0)));
+    for_seeds(1, |_| {
+        assert_eq!(first_reply_of_service(None), (7, 0));
+        let first_snapshot = Server::<Settings>::initial_snapshot(SETTINGS).unwrap();
+        assert_eq!(first_reply_of_service(Some(first_snapshot)), (7, 0));
+    });
 }
 
 /// Such a cluster has executed its log with the field, so a replay without it would change history.

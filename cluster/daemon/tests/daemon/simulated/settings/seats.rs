@@ -18,7 +18,7 @@ macro_rules! build {
             #[derive(Default, Serialize, Deserialize)]
             pub struct Seats {
                 pub capacity: u64,
-                /// Further capacity that no snapshot contains, so only `main` can supply it.
+                /// Further capacity that no snapshot contains, so the servers must reset it.
                 #[serde(skip)]
                 pub unstored_capacity: u64,
                 pub sold: u64,
