@@ -39,7 +39,8 @@ enum Call {
     Restore,
 }
 
-/// A machine that counts requests, and records the calls of its other methods.
+/// A machine that counts requests, and records the calls of its other methods. It leaves out the
+/// round trip of the initial state, with which every server begins.
 #[derive(Clone, Default)]
 struct Spy {
     count: u64,
@@ -53,6 +54,9 @@ struct Spy {
 
 impl Snapshot for Spy {
     fn snapshot(&self) -> Vec<u8> {
+        if self.count == 0 {
+            return self.count.snapshot();
+        }
         self.calls.lock().push(Call::BeginSnapshot { of_copy: self.is_copy });
         labrt::sleep(WRITE_TIME);
         self.calls.lock().push(Call::EndSnapshot);
@@ -60,8 +64,11 @@ impl Snapshot for Spy {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        self.calls.lock().push(Call::Restore);
-        self.count.restore(snapshot)
+        self.count.restore(snapshot)?;
+        if self.count > 0 {
+            self.calls.lock().push(Call::Restore);
+        }
+        Ok(())
     }
 
     fn take_freed_bytes(&mut self) -> usize {
