@@ -1,6 +1,7 @@
 //! Locks and condition variables.
 
 mod condvar;
+mod fairness;
 mod lock_state;
 mod mutex;
 

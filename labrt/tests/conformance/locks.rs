@@ -118,10 +118,10 @@ fn a_lock_forwards_debug_and_default_to_its_value() {
     });
 }
 
-/// Without a hand-over, the waiter would get the lock only if it woke between two turns by chance.
+/// Without a handover, the waiter would get the lock only if it woke between two turns by chance.
 #[test]
 fn a_loop_that_takes_a_lock_again_at_once_lets_a_waiting_thread_in() {
-    /// Each turn outlasts the wait after which a thread counts as starving.
+    /// Each turn outlasts the interval between two handovers.
     const TURN_MILLIS: u64 = 20;
     /// A waiter needs one or two turns. The rest is for a busy machine that is slow to run it.
     const MAX_TURNS_WAITED: u64 = 50;
