@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
+use crate::line::Place;
 use crate::node::Node;
 use crate::sim::{self, Context, TaskReport};
 use crate::threads::{
@@ -255,7 +256,7 @@ fn find_lock_cycle(tasks: &[TaskStatus], first_task: u64) -> Option<Vec<String>>
             return None;
         }
         visited.push(current);
-        lines.push(waiting.at.to_string());
+        lines.push(Place(waiting.at).to_string());
 
         current = waiting.holder;
         if let Some(cycle_start) = visited.iter().position(|&task| task == current) {
@@ -270,14 +271,14 @@ fn task_report(TaskStatus { task, waiting }: TaskStatus) -> TaskReport {
         number: task.number,
         name: task.name,
         node: task.node.to_string(),
-        spawned: task.spawned,
+        spawned: Place(task.spawned),
         waits_for: match waiting {
             None => "running".to_owned(),
             Some(Waiting { wait, holder: NO_TASK, .. }) => wait.to_string(),
             Some(Waiting { wait, holder, .. }) => format!("{wait} (held by task #{holder})"),
         },
         waits_for_lock: matches!(waiting, Some(Waiting { wait: Wait::Lock { .. }, .. })),
-        at: waiting.map(|waiting| waiting.at),
+        at: waiting.map(|waiting| Place(waiting.at)),
         since: waiting.map_or(Duration::ZERO, |waiting| waiting.since),
         holds: Vec::new(),
         recent_switches: 0,

@@ -9,8 +9,9 @@
 //! ```
 
 use std::fmt;
-use std::panic::Location;
 use std::time::Duration;
+
+use crate::line::Place;
 
 /// The report of a failed run.
 #[derive(Clone, Debug)]
@@ -116,17 +117,17 @@ pub struct TaskReport {
     pub name: &'static str,
     pub node: String,
     /// The line that spawned the task.
-    pub spawned: &'static Location<'static>,
+    pub spawned: Place,
     /// What the task is waiting for, or that it is running or ready to run.
     pub waits_for: String,
     /// Whether the task is waiting for a lock.
     pub waits_for_lock: bool,
     /// The line at which it waits.
-    pub at: Option<&'static Location<'static>>,
+    pub at: Option<Place>,
     /// The virtual time at which the wait began.
     pub since: Duration,
     /// The locks that it holds: the line that created each lock, and the line that took it.
-    pub holds: Vec<(&'static Location<'static>, &'static Location<'static>)>,
+    pub holds: Vec<(Place, Place)>,
     /// The number of times that it was scheduled since virtual time last moved.
     pub recent_switches: u64,
 }
@@ -138,7 +139,7 @@ impl fmt::Display for TaskReport {
             write!(f, " at {at}, since {:.6} s", self.since.as_secs_f64())?;
         }
         for (created, taken) in &self.holds {
-            write!(f, "; holds the lock of {created}, taken at {taken}")?;
+            write!(f, "; holds {}, taken at {taken}", created.lock_name())?;
         }
         if self.recent_switches > 1 {
             write!(f, "; ran {} times since time last moved", self.recent_switches)?;

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::context::RunId;
 use super::failure::FailureKind;
 use super::progress::Progress;
-use crate::line::Line;
+use crate::line::{Line, Place};
 
 /// The simulations of this process that have not ended, by number.
 static LIVE_RUNS: Mutex<BTreeMap<RunId, Arc<Progress>>> = Mutex::new(BTreeMap::new());
@@ -42,6 +42,7 @@ impl Drop for LiveRun {
 #[cold]
 pub(crate) fn report_foreign_use(run: RunId, object: &'static str, line: Line) {
     let Some(progress) = LIVE_RUNS.lock().get(&run).map(Arc::clone) else { return };
+    let line = Place(line);
     let message = format!(
         "a thread outside this simulation used its {object} at {line}: start tasks with \
          labrt::spawn, not as OS threads"

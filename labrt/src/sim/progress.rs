@@ -15,7 +15,7 @@ use super::ids::{NodeId, TaskNumber, TaskSlot};
 use super::panics::LibraryPanic;
 use super::stack_budget::Share;
 use super::world::VirtualTime;
-use crate::line::Line;
+use crate::line::{Line, Place};
 use crate::threads::{ThreadSample, ThreadTimes};
 
 /// State that a simulation shares with the thread that watches it.
@@ -200,6 +200,7 @@ impl Progress {
 
         let node = self.node_names.lock().get(node.index()).cloned();
         let node_name = node.as_deref().unwrap_or("-");
+        let spawned = Place(spawned);
         let description = format!("task #{number} {node_name}/{name} (spawned at {spawned})");
         Culprit { description, node }
     }

@@ -3,6 +3,8 @@
 //! std offers both only as text, so this module parses that text. A message that it does not
 //! recognise is left as it is.
 
+use crate::line::is_in_std;
+
 /// Rewrites the message of a failed `assert_eq!`, `assert_ne!` or `unwrap` as one plain line, such
 /// as "got 2, expected 3". Other messages stay as they are.
 pub(super) fn plain_message(raw_message: &str) -> String {
@@ -49,16 +51,11 @@ fn parse_comparison<'a>(raw_message: &'a str, operator: &str) -> Option<FailedCo
     Some(FailedComparison { message: message.strip_prefix(": ").unwrap_or_default(), left, right })
 }
 
-/// Whether a source file belongs to the standard library, or to a crate from a registry. The former
-/// has another path if its sources are installed, or if the compiler comes from a distribution.
+/// Whether a source file belongs to the standard library, or to a crate from a registry.
 pub(super) fn is_in_library(path: &str) -> bool {
-    const STD_PATHS: [&str; 4] =
-        ["/rustc/", "library/core/src/", "library/alloc/src/", "library/std/src/"];
-
     // Cargo's folder is `registry/src/HOST-HASH`. A user's crate may be called `registry` too.
     let in_registry = path.split_once("/registry/src/").and_then(|(_, rest)| rest.split_once('/'));
-    in_registry.is_some_and(|(folder, _)| folder.contains('-'))
-        || STD_PATHS.iter().any(|part| path.contains(part))
+    in_registry.is_some_and(|(folder, _)| folder.contains('-')) || is_in_std(path)
 }
 
 /// The frames of a backtrace that belong to the code under test, innermost first:

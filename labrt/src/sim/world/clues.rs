@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::World;
 use super::clock::VirtualTime;
 use super::tasks::State;
-use crate::line::Line;
+use crate::line::{Line, Place};
 use crate::sim::ids::NodeId;
 use crate::wait::Wait;
 
@@ -99,7 +99,8 @@ impl World {
             sender_has_tasks && (channel.outcome == FirstSend::Refused || is_overdue)
         })?;
 
-        let UnreadChannel { created, send_line, .. } = channel;
+        let created = Place(channel.created);
+        let send_line = Place(channel.send_line);
         let node = self.nodes.name(channel.sender);
         let seconds = channel.send_time.since_start().as_secs_f64();
         let problem = match channel.outcome {
@@ -132,6 +133,6 @@ impl World {
     /// waiting for itself.
     pub(in crate::sim) fn describe_slow_holder(&self) -> Option<String> {
         let BlockedHolder { node, name, wait, at } = self.clues.slow_holder?;
-        Some(format!("{}/{name} {wait} at {at}", self.nodes.name(node)))
+        Some(format!("{}/{name} {wait} at {}", self.nodes.name(node), Place(at)))
     }
 }

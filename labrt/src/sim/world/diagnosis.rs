@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::World;
 use super::clock::VirtualTime;
 use super::tasks::{HeldLock, State};
+use crate::line::Place;
 use crate::sim::ids::{ROOT_TASK, TaskSlot};
 use crate::wait::Wait;
 
@@ -43,11 +44,12 @@ impl World {
         }
 
         Some(format!(
-            "{} {} at {at} since {:.3} s and holds the lock of {}, for which {} tasks wait",
+            "{} {} at {} since {:.3} s and holds {}, for which {} tasks wait",
             self.describe_task(slot),
             self.describe_wait(wait),
+            Place(at),
             since.since_start().as_secs_f64(),
-            lock.created,
+            Place(lock.created).lock_name(),
             self.lock_waiters(lock.address)
         ))
     }
@@ -102,7 +104,7 @@ impl World {
 
         let task = self.describe_task(slot);
         let seconds = since.since_start().as_secs_f64();
-        Some(format!("{task} {} at {at} since {seconds:.3} s", self.describe_wait(wait)))
+        Some(format!("{task} {} at {} since {seconds:.3} s", self.describe_wait(wait), Place(at)))
     }
 
     pub(super) fn time_since(&self, earlier: VirtualTime) -> Duration {

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::{Waiter, World};
-use crate::line::Line;
+use crate::line::{Line, Place};
 use crate::sim::coroutine::Coroutine;
 use crate::sim::ids::{NodeId, TaskId};
 use crate::sim::progress::TaskInfo;
@@ -50,7 +50,7 @@ impl World {
     pub(crate) fn oldest_task(&self, node: NodeId) -> Option<String> {
         let tasks = self.tasks.iter().filter(|(_, task)| task.node == node);
         let (_, oldest) = tasks.min_by_key(|(_, task)| task.number)?;
-        Some(format!("{}, spawned at {}", oldest.name, oldest.spawned))
+        Some(format!("{}, spawned at {}", oldest.name, Place(oldest.spawned)))
     }
 
     /// Counts a switch point of the running task, and crashes its node if that was planned for this

@@ -8,6 +8,7 @@ use std::fmt;
 
 use super::tasks::State;
 use super::{World, try_with_world};
+use crate::line::Place;
 use crate::sim::failure::TaskReport;
 use crate::sim::ids::TaskSlot;
 use crate::wait::Wait;
@@ -36,8 +37,8 @@ impl World {
         else {
             return None;
         };
-        let taken = self.tasks.taken_at(address)?;
-        Some(format!("{} at {at} for the lock taken at {taken}", self.describe_task(slot)))
+        let taken = Place(self.tasks.taken_at(address)?);
+        Some(format!("{} at {} for the lock taken at {taken}", self.describe_task(slot), Place(at)))
     }
 
     pub(super) fn task_reports(&self) -> Vec<TaskReport> {
@@ -49,22 +50,25 @@ impl World {
         let (mut waits_for, at, since) = match task.state {
             State::Ready => ("ready to run".to_owned(), None, self.now),
             State::Running => ("running".to_owned(), None, self.now),
-            State::Blocked { wait, since, at } => (self.describe_wait(wait), Some(at), since),
+            State::Blocked { wait, since, at } => {
+                (self.describe_wait(wait), Some(Place(at)), since)
+            }
         };
         if self.nodes.is_paused(task.node) {
             waits_for.push_str(", on a paused node");
         }
 
+        let holds = self.tasks.held_by(slot).map(|lock| (Place(lock.created), Place(lock.taken)));
         TaskReport {
             number: task.number,
             name: task.name,
             node: self.nodes.name(task.node).to_string(),
-            spawned: task.spawned,
+            spawned: Place(task.spawned),
             waits_for,
             waits_for_lock: task.awaited_lock().is_some(),
             at,
             since: since.since_start(),
-            holds: self.tasks.held_by(slot).map(|lock| (lock.created, lock.taken)).collect(),
+            holds: holds.collect(),
             recent_switches: self.tasks.recent_switches(task),
         }
     }

@@ -109,10 +109,7 @@ fn a_deadlock_of_locks_is_found_among_tasks_that_run() {
     assert!(message.starts_with("a task waits at ") && message.contains("already took at "));
     assert_eq!(message.matches("simulator/reports/deadlocks.rs:").count(), 2, "{failure}");
     assert!(failure.tasks.len() == 1 && failure.tasks[0].name == "root", "{failure}");
-    assert!(
-        failure.tasks[0].spawned.file().ends_with("simulator/reports/deadlocks.rs"),
-        "{failure}"
-    );
+    assert_eq!(failure.tasks[0].spawned.file(), Some(file!()), "{failure}");
 }
 
 #[test]
@@ -144,6 +141,37 @@ fn nothing_runnable_lists_every_task_and_its_wait() {
         assert_contains(&text, wait);
     }
     assert!(text.contains("since 0.000000 s") && text.contains("since 0.004000 s"), "{text}");
+}
+
+#[test]
+fn a_wait_under_an_iterator_adapter_names_the_line_of_the_iterator() {
+    let failure = failure_of(Config::new(1), || {
+        let (_sender, receiver) = channel::unbounded::<()>();
+        let numbered = receiver.iter().enumerate(); // iterates
+        numbered.for_each(drop);
+    });
+
+    let wait = format!("#0 test/root: waits to receive at {}", place_of("iterates"));
+    assert_contains(&failure.to_string(), &wait);
+}
+
+/// The standard library makes these calls: it creates the lock, spawns the waiter and joins it.
+#[test]
+fn a_report_names_no_line_of_the_standard_library() {
+    let failure = failure_of(Config::new(1), || {
+        let lock: Arc<Mutex<()>> = Arc::default();
+        let _held = lock.lock(); // the root takes
+        let wanted = Arc::clone(&lock);
+        let waiter = move || drop(wanted.lock());
+        let _results = [waiter].map(labrt::spawn).map(labrt::JoinHandle::join);
+    });
+
+    let report = failure.to_string();
+    assert!(!report.contains("library/"), "{report}");
+    assert_contains(&report, "waits for task #1 to end at an unknown line, since 0.000000 s");
+    assert_contains(&report, &format!("holds a lock, taken at {}", place_of("the root takes")));
+    assert_contains(&report, "#1 test/task: waits for a lock (held by task #0 test/root) at ");
+    assert_contains(&report, "(spawned at an unknown line)");
 }
 
 /// A consumer checks for an item, finds none, and only then begins to wait. A notification in

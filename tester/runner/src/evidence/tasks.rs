@@ -5,10 +5,9 @@
 //! an RPC while it holds a lock that others need. [`held_lock`] finds it for the first line of the
 //! report, and [`blocked_tasks`] for the *story*, the numbered steps that lead up to the failure.
 
-use std::panic::Location;
 use std::time::Duration;
 
-use labrt::sim::{Failure, FailureKind, TaskReport};
+use labrt::sim::{Failure, FailureKind, Place, TaskReport};
 use view::explain::Step;
 
 use crate::finding::nanos;
@@ -29,7 +28,7 @@ pub(crate) struct HeldLock {
     /// The task, what it waits for, and the lock.
     pub(crate) text: String,
     /// The line that took the lock.
-    pub(super) taken_at: &'static Location<'static>,
+    pub(super) taken_at: Place,
 }
 
 /// The lock that may explain why a run has exceeded its time limit, or why a check of the test has
@@ -76,8 +75,8 @@ fn describe_wait(task: &TaskReport) -> String {
         TEST_NODE => format!("the task {name} {waits_for}"),
         _ => format!("{node}'s task {name} {waits_for}"),
     };
-    if let Some(location) = task.at {
-        text += &format!(" at {location}");
+    if let Some(place) = task.at {
+        text += &format!(" at {place}");
     }
     text
 }
