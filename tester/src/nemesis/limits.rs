@@ -2,6 +2,9 @@
 //!
 //! [`Schedule::generate`](super::Schedule::generate) draws the size of a run from these ranges. The
 //! switches leave out faults that the service under test is not meant to survive.
+//!
+//! The defaults demand no more than the guides of the labs do, so a test that is graded can use
+//! them. Code that will run on real machines should also pass under [`Limits::harsh`].
 
 use std::ops::RangeInclusive;
 
@@ -23,7 +26,8 @@ pub struct Limits {
     /// most of a run, in which clients then complete hardly any operations. The limit does not
     /// apply to absences, or to the faults that strand a leader.
     pub longest_outage_ms: Option<u64>,
-    /// Whether a few seeds have more than a hundred clients.
+    /// Whether a few seeds have more than a hundred clients. The linearizability checker may run
+    /// out of budget on their history, unless they spread over many partitions of the model.
     pub crowds: bool,
     /// Whether one server per run may lose its disk; only one, because entries cannot survive the
     /// loss of a majority. Leave this off if your Raft would let a server that has forgotten its
@@ -42,12 +46,13 @@ pub struct Limits {
     /// longest log is not the newest one (§5.4.1).
     pub stranded_leaders: bool,
     /// Whether writes to a disk may return an error, after which the server must stop. If not, the
-    /// server loses power in such a write instead. On by default.
+    /// server loses power in such a write instead. No lab demands that a Raft handles the error.
     pub failing_writes: bool,
 }
 
 impl Default for Limits {
     /// 3 to 7 servers, up to 4 clients with up to 60 operations each, up to 24 faults in 2 to 10 s.
+    /// All switches are off.
     fn default() -> Limits {
         Limits {
             servers: vec![3, 3, 5, 5, 7],
@@ -56,17 +61,22 @@ impl Default for Limits {
             duration_ms: 2000..=10_000,
             faults: 3..=24,
             longest_outage_ms: None,
-            crowds: true,
+            crowds: false,
             empty_disks: false,
             absences: false,
             client_duplicates: false,
             stranded_leaders: false,
-            failing_writes: true,
+            failing_writes: false,
         }
     }
 }
 
 impl Limits {
+    /// The defaults, with [failing writes](Limits::failing_writes) and [crowds](Limits::crowds).
+    pub fn harsh() -> Limits {
+        Limits { failing_writes: true, crowds: true, ..Limits::default() }
+    }
+
     /// Sets whether one server may lose its disk.
     #[must_use]
     pub fn empty_disks(mut self, on: bool) -> Limits {

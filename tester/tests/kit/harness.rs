@@ -121,7 +121,7 @@ fn schedule_with(faults: Vec<Fault>) -> Schedule {
 
 /// Limits for random schedules with three servers, and never with a crowd of over 100 clients.
 fn small_limits() -> Limits {
-    let mut limits = Limits::default();
+    let mut limits = Limits::harsh();
     limits.servers = vec![3];
     limits.crowds = false;
     limits

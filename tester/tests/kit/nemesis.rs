@@ -24,7 +24,7 @@ fn schedule_json(servers: usize, faults: &str) -> String {
 
 #[test]
 fn a_seed_draws_one_schedule_and_json_keeps_it() {
-    let limits = Limits::default().client_duplicates(true);
+    let limits = Limits::harsh().client_duplicates(true);
     for seed in 0..2000 {
         let generated = Schedule::generate(seed, &limits);
         assert_eq!(generated, Schedule::generate(seed, &limits));
@@ -34,7 +34,7 @@ fn a_seed_draws_one_schedule_and_json_keeps_it() {
 
 #[test]
 fn seeds_draw_different_schedules() {
-    let limits = Limits::default().client_duplicates(true);
+    let limits = Limits::harsh().client_duplicates(true);
     let sizes: BTreeSet<usize> =
         (0..100).map(|seed| Schedule::generate(seed, &limits).faults.len()).collect();
     assert!(sizes.len() > 10, "seeds differ: {sizes:?}");
@@ -46,8 +46,8 @@ fn seeds_draw_different_schedules() {
 fn about_half_of_the_schedules_strand_a_leader() {
     let mut stranded = 0;
     for seed in 0..200 {
-        let plain = Schedule::generate(seed, &Limits::default());
-        let schedule = Schedule::generate(seed, &Limits::default().stranded_leaders(true));
+        let plain = Schedule::generate(seed, &Limits::harsh());
+        let schedule = Schedule::generate(seed, &Limits::harsh().stranded_leaders(true));
         assert!(schedule.faults.starts_with(&plain.faults));
         assert!(schedule.duration_ms <= plain.duration_ms + 4000);
         if schedule.strandings().last().is_some_and(|at| *at > plain.duration()) {
@@ -73,17 +73,27 @@ fn longest_crash_ms(faults: &[Fault]) -> Option<u64> {
 }
 
 #[test]
-fn limits_rule_out_failing_writes_and_long_outages() {
-    let unlimited = sample_faults(&Limits::default());
-    assert!(has_failing_disk(&unlimited));
-    assert_ne!(longest_crash_ms(&unlimited), Some(500));
+fn only_harsh_limits_have_failing_writes() {
+    assert!(!has_failing_disk(&sample_faults(&Limits::default())));
+    assert!(has_failing_disk(&sample_faults(&Limits::harsh())));
+}
 
+/// One seed in forty has a crowd.
+#[test]
+fn only_harsh_limits_have_crowds() {
+    let most_clients =
+        |limits| (1..=400).map(|seed| Schedule::generate(seed, &limits).clients).max();
+    assert_eq!(most_clients(Limits::default()), Some(4));
+    assert!(most_clients(Limits::harsh()) > Some(100));
+}
+
+#[test]
+fn limits_rule_out_long_outages() {
     let mut limits = Limits::default();
-    limits.failing_writes = false;
+    assert_ne!(longest_crash_ms(&sample_faults(&limits)), Some(500));
+
     limits.longest_outage_ms = Some(500);
-    let limited = sample_faults(&limits);
-    assert!(!has_failing_disk(&limited));
-    assert_eq!(longest_crash_ms(&limited), Some(500));
+    assert_eq!(longest_crash_ms(&sample_faults(&limits)), Some(500));
 }
 
 // ---- reading files ----
@@ -146,7 +156,7 @@ fn only_the_unknown_fields_of_a_fault_get_a_warning() {
         {"at_ms":1,"lasts_ms":1,"kind":"chain","who":"all"}"#;
     let run =
         tester::verdicts::run(Backend::Sim, 1, &nemesis::replay(&schedule_json(3, faults)), || {
-            assert_eq!(nemesis::schedule(&Limits::default()).faults.len(), 4);
+            assert_eq!(nemesis::schedule(&Limits::harsh()).faults.len(), 4);
         });
 
     assert_eq!(run.verdict.report(), "");

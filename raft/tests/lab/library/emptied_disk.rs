@@ -396,7 +396,7 @@ fn lose_disk_while_vote_is_in_flight(fixture: &Fixture) -> Option<()> {
 fn some_schedules_follow_a_restart_with_a_fault() {
     lab_test!(|| {
         let has_fault_at_restart = |seed: &u64| {
-            let schedule = Schedule::generate(*seed, &Limits::default());
+            let schedule = Schedule::generate(*seed, &Limits::harsh());
             let begins = |at| schedule.faults.iter().any(|fault| ms(fault.at_ms) == at);
             schedule.restarts().into_iter().any(|(at, _)| begins(at))
         };

@@ -24,7 +24,7 @@ use crate::servers::Peers;
 #[test]
 fn nemesis_emptied_disk_raft() {
     lab_test!(|| {
-        let schedule = nemesis::schedule(&Limits::default().empty_disks(true));
+        let schedule = nemesis::schedule(&Limits::harsh().empty_disks(true));
         let mut tuning = schedule.tuning();
         if schedule.seed.is_multiple_of(4) {
             tuning.rules.pre_vote = false;
@@ -41,7 +41,7 @@ fn nemesis_emptied_disk_raft() {
 #[test]
 fn nemesis_leadership_transfers_raft() {
     lab_test!(|| {
-        let schedule = nemesis::schedule(&Limits::default());
+        let schedule = nemesis::schedule(&Limits::harsh());
         let options = RunOptions { disturb: Some(transfer_at_random), ..RunOptions::default() };
         run(&schedule, schedule.tuning(), options);
     });
@@ -51,7 +51,7 @@ fn nemesis_leadership_transfers_raft() {
 #[test]
 fn nemesis_rules_of_real_servers_raft() {
     lab_test!(|| {
-        let schedule = nemesis::schedule(&Limits::default().stranded_leaders(true));
+        let schedule = nemesis::schedule(&Limits::harsh().stranded_leaders(true));
         let tuning = schedule.tuning();
         let budgets = Budgets::of(&schedule);
         let options = RunOptions {
@@ -69,7 +69,7 @@ fn nemesis_rules_of_real_servers_raft() {
 #[test]
 fn nemesis_slow_disks_raft() {
     lab_test!(|| {
-        let schedule = nemesis::schedule(&Limits::default().empty_disks(true));
+        let schedule = nemesis::schedule(&Limits::harsh().empty_disks(true));
         let prepare: Prepare = |raft, disk| {
             raft.tolerate_slow_disks();
             disk.set_write_time(ms(labrt::random_range(0..=500)));

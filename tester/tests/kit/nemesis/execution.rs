@@ -28,7 +28,7 @@ const THREE_FAULTS: &str = r#"{
 #[test]
 fn faults_begin_and_end_as_written() {
     let run = tester::verdicts::run(Backend::Sim, 5, &nemesis::replay(THREE_FAULTS), || {
-        let schedule = nemesis::schedule(&Limits::default());
+        let schedule = nemesis::schedule(&Limits::harsh());
         let cluster = counter_cluster(schedule.servers);
         let group = cluster.group(0);
         let nemesis = Nemesis::start(&cluster, &schedule, || None);
@@ -70,7 +70,7 @@ fn a_leader_with_a_slow_disk_does_not_hold_up_the_nemesis() {
     }"#;
 
     let run = tester::verdicts::run(Backend::Sim, 1, &nemesis::replay(FAULTS), || {
-        let schedule = nemesis::schedule(&Limits::default());
+        let schedule = nemesis::schedule(&Limits::harsh());
         let cluster = counter_cluster(schedule.servers);
         let leader = || {
             labrt::sleep(Duration::from_secs(5)); // until the lock is free
@@ -88,7 +88,7 @@ fn a_leader_with_a_slow_disk_does_not_hold_up_the_nemesis() {
 fn assert_ends_on_time(faults: &str, leader: fn() -> Option<usize>) {
     let options = nemesis::replay(&schedule_json(3, faults));
     let run = tester::verdicts::run(Backend::Sim, 1, &options, move || {
-        let schedule = nemesis::schedule(&Limits::default());
+        let schedule = nemesis::schedule(&Limits::harsh());
         let cluster = counter_cluster(schedule.servers);
         Nemesis::start(&cluster, &schedule, leader).finish();
 
@@ -143,7 +143,7 @@ fn brief_crash_at(nth: u64) -> Schedule {
         duration_ms: 5,
         latency_ms: 0,
         faults: vec![Fault { at_ms: 1, lasts_ms: 2, kind }],
-        ..Schedule::generate(1, &Limits::default())
+        ..Schedule::generate(1, &Limits::harsh())
     }
 }
 

@@ -18,7 +18,7 @@ fn crashes_by_index(schedule: &Schedule) -> usize {
 
 /// A test that fails if its schedule has any such crash, so a single fault is enough.
 fn failing_test() {
-    let schedule = nemesis::schedule(&Limits::default());
+    let schedule = nemesis::schedule(&Limits::harsh());
     let cluster = counter_cluster(schedule.servers);
     Nemesis::start(&cluster, &schedule, || None).finish();
     if crashes_by_index(&schedule) > 0 {
@@ -44,7 +44,7 @@ fn a_failing_schedule_is_reduced_written_and_replayed() {
 /// path of the smallest schedule, as the report gives it.
 fn fail_and_shrink() -> String {
     let seed =
-        (1..).find(|&seed| crashes_by_index(&Schedule::generate(seed, &Limits::default())) > 2);
+        (1..).find(|&seed| crashes_by_index(&Schedule::generate(seed, &Limits::harsh())) > 2);
     let mut settings = Settings::default();
     settings.seed = seed;
     let judgement = run_test_with("scheduled", &settings, failing_test);
@@ -87,8 +87,8 @@ fn assert_other_test_ignores(path: &str) {
     let seen: Arc<parking_lot::Mutex<Option<Schedule>>> = Arc::default();
     let other = run_test_with("other", &replay_settings(path), {
         let seen = Arc::clone(&seen);
-        move || *seen.lock() = Some(nemesis::schedule(&Limits::default()))
+        move || *seen.lock() = Some(nemesis::schedule(&Limits::harsh()))
     });
     assert!(other.passed);
-    assert_eq!(seen.lock().take(), Some(Schedule::generate(1, &Limits::default())));
+    assert_eq!(seen.lock().take(), Some(Schedule::generate(1, &Limits::harsh())));
 }
