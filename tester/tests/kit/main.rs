@@ -19,6 +19,7 @@ mod page;
 mod planted;
 mod runs;
 mod service;
+mod sharded;
 mod skips;
 mod stalls;
 mod statistics;

@@ -32,7 +32,9 @@ const STEPS_PER_ATTEMPT: u64 = 10_000_000;
 /// The default step budget for each check. A check that exceeds it counts as "no contradiction".
 const STEPS_PER_CHECK: u64 = 400_000;
 /// If the first attempt runs out of steps, further ones loosen only this many recent operations.
-const WINDOW_SIZES: [usize; 3] = [400, 100, 25];
+/// The last is for models whose state has several keys, so that any subset of the loosened writes
+/// gives another state.
+const WINDOW_SIZES: [usize; 4] = [400, 100, 25, 8];
 /// The factor by which the stride grows while no contradictory prefix has been found.
 const STRIDE_GROWTH: usize = 4;
 

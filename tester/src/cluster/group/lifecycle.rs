@@ -92,7 +92,8 @@ impl Group {
         }
 
         let tuning = inner.tuning;
-        (node, ServerSetup { peers, group: inner.gid, me: i, persister, tuning, checks })
+        let owner = self.clone();
+        (node, ServerSetup { peers, group: inner.gid, me: i, persister, tuning, checks, owner })
     }
 
     /// Tells the checks that server `i` now runs on `node`, and returns its handle to them.
@@ -205,6 +206,28 @@ impl Group {
     /// their lock while they write to a disk that may hang.
     pub fn is_responsive(&self, i: usize) -> bool {
         self.is_running(i) && !self.node(i).is_paused() && !self.persister(i).is_hanging()
+    }
+
+    /// The server that considers itself the leader, or the one with the highest term if several do.
+    /// Only [responsive](Group::is_responsive) servers are asked, so a nemesis may call this.
+    ///
+    /// It knows only the Rafts that the start function has passed to [`ServiceChecks::watch`] or
+    /// [`ServiceChecks::show`], and so returns `None` for a group without Raft.
+    pub fn leader(&self) -> Option<usize> {
+        let claims = (0..self.n()).filter_map(|i| Some((self.term_led_by(i)?, i)));
+        claims.max().map(|(_term, i)| i)
+    }
+
+    /// The term of server `i`, if it is responsive and considers itself the leader.
+    fn term_led_by(&self, i: usize) -> Option<raft::Term> {
+        let checks = self.inner.servers.lock().incarnations[i].checks.clone();
+        let node = self.node(i);
+        if !self.is_responsive(i) {
+            return None;
+        }
+
+        let status = node.enter(|| checks.raft_state())?;
+        status.is_leader().then_some(status.term)
     }
 
     /// The node of the current incarnation of server `i`.

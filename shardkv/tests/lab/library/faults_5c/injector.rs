@@ -41,7 +41,7 @@ impl Injector {
         match faults {
             Faults::OneServerAtATime => Injector::spawn(fixture, None, fail_servers),
             Faults::RandomSchedule => {
-                let mut limits = Limits::default();
+                let mut limits = Limits::harsh();
                 limits.servers = vec![SERVERS];
                 limits.duration_ms = 6000..=9500; // most of `RUN_TIME`
                 Injector::start_nemesis(fixture, &nemesis::schedule(&limits))
@@ -55,11 +55,8 @@ impl Injector {
     /// Runs the schedule on a random group, and probes that group meanwhile.
     fn start_nemesis(fixture: &Fixture, schedule: &Schedule) -> Injector {
         let gid = random_gid(&GIDS);
-        let find_leader = {
-            let fixture = fixture.clone();
-            let group = fixture.group(gid);
-            move || fixture.leader_among(gid, |server| group.is_responsive(server))
-        };
+        let group = fixture.group(gid);
+        let find_leader = move || group.leader();
         let nemesis = Nemesis::start_on(fixture.cluster(), gid, schedule, find_leader);
         Injector::spawn(fixture, Some(nemesis), move |fixture, should_stop| {
             probe_group(fixture, gid, should_stop);
