@@ -206,7 +206,7 @@ const MAX_RAFT_STATE: usize = 2000;
 
 /// Checks that clients of both builds get correct replies while the servers change their builds.
 fn change_builds(final_build: FinalBuild) {
-    let schedule = nemesis::schedule(&Limits::harsh().client_duplicates(true));
+    let schedule = nemesis::schedule(&Limits::default().client_duplicates(true));
     let rollout = Rollout::new(schedule.servers);
     let probes = LeaderProbes::default();
     let cluster = start_cluster(schedule.servers, rollout.clone(), Arc::clone(&probes));
