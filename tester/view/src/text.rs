@@ -4,7 +4,8 @@
 mod message;
 
 pub(crate) use self::message::{
-    first_quoted, has_field, mask_strings, numeric_fields, shortened, unescaped,
+    first_quoted, has_field, mask_strings, numeric_fields, quoted_strings, shortened, unescaped,
+    without_session,
 };
 
 /// The text with escaped control characters, and with spaces instead of line feeds. Users' keys,

@@ -149,10 +149,18 @@ impl<'a> Draft<'a> {
         true
     }
 
-    /// Whether a request has reached a leader, or a server without Raft.
+    /// Whether a request has reached a leader, or a server without Raft. If that server has
+    /// forwarded the request, the same must be true of one of its own calls.
     fn may_have_taken_effect(&self, call: &Call) -> bool {
-        call.arrived.is_some()
-            && matches!(self.timeline.receiver_role(call), None | Some(Role::Leader))
+        match self.timeline.receiver_role(call) {
+            _ if call.arrived.is_none() => false,
+            Some(role) => role == Role::Leader,
+            None => {
+                let forwarded = self.timeline.forwarded_calls(call);
+                forwarded.is_empty()
+                    || forwarded.iter().any(|inner| self.may_have_taken_effect(inner))
+            }
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use super::{Evidence, Step, Story};
 use crate::Run;
 use crate::text::one_line;
 use crate::time::Nanos;
-use crate::timeline::{Call, Lane, Timeline};
+use crate::timeline::{Call, Lane, MAX_TIME_SHIFT, Timeline};
 
 /// The maximum number of steps in a story, including the failure.
 const MAX_STEPS: usize = 6;
@@ -41,9 +41,23 @@ pub(crate) enum Weight {
 }
 
 /// A step that the story may get.
+#[derive(Clone)]
 pub(crate) struct Proposal {
     pub(crate) weight: Weight,
     pub(crate) step: Step,
+    /// `None` unless a client acts in the step.
+    pub(super) action: Option<ClientAction>,
+}
+
+/// What a client does in a step. It can do all of these without any time passing, in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ClientAction {
+    /// Its operation returns.
+    Return,
+    /// It begins its next operation.
+    Invoke,
+    /// It sends the RPC with this number. Later RPCs have higher ones.
+    Send(u64),
 }
 
 /// A story while its steps are collected.
@@ -54,7 +68,8 @@ pub(crate) struct Draft<'a> {
     /// The time of the failure. Later events are of no interest.
     pub(super) end: Nanos,
 
-    /// In the order in which they were made, which is kept among steps of the same time.
+    /// In the order in which they were made, which is kept among steps of the same time, except
+    /// for those with an [action](ClientAction).
     pub(crate) proposals: Vec<Proposal>,
     /// The last step, which is never dropped.
     pub(super) failure: Step,
@@ -98,9 +113,19 @@ impl<'a> Draft<'a> {
 
     /// Proposes a step. If it was proposed before, it keeps the greater of the two weights.
     pub(super) fn propose(&mut self, weight: Weight, step: Step) {
+        self.propose_action(weight, step, None);
+    }
+
+    /// Like [`propose`](Draft::propose), for a step in which a client may act.
+    pub(super) fn propose_action(
+        &mut self,
+        weight: Weight,
+        step: Step,
+        action: Option<ClientAction>,
+    ) {
         match self.proposals.iter_mut().find(|earlier| earlier.step == step) {
             Some(earlier) => earlier.weight = earlier.weight.max(weight),
-            None => self.proposals.push(Proposal { weight, step }),
+            None => self.proposals.push(Proposal { weight, step, action }),
         }
     }
 
@@ -171,6 +196,7 @@ impl<'a> Draft<'a> {
         self.drop_prompt_arrivals();
         self.drop_lightest();
         self.proposals.sort_by_key(|proposal| proposal.step.t);
+        self.order_simultaneous_actions();
 
         let steps: Vec<Step> = self.steps().chain([&self.failure]).map(printable).collect();
         let title = if self.has_evidence {
@@ -213,6 +239,25 @@ impl<'a> Draft<'a> {
                 return;
             }
             self.proposals.remove(position);
+        }
+    }
+
+    /// Puts the actions of clients at one instant into their true order, within the places that they
+    /// have among the sorted proposals. Their times cannot tell that order, because they are equal
+    /// or have been shifted by a history.
+    fn order_simultaneous_actions(&mut self) {
+        let is_same_instant =
+            |one: &Proposal, next: &Proposal| next.step.t - one.step.t <= MAX_TIME_SHIFT;
+        for instant in self.proposals.chunk_by_mut(is_same_instant) {
+            let mut actions = instant.to_vec();
+            actions.retain(|proposal| proposal.action.is_some());
+            actions.sort_by_key(|proposal| proposal.action);
+
+            let places = instant.iter_mut().filter(|proposal| proposal.action.is_some());
+            for (place, mut action) in places.zip(actions) {
+                action.step.t = place.step.t; // the times of a story never decrease
+                *place = action;
+            }
         }
     }
 

@@ -121,6 +121,9 @@ impl<'a> Draft<'a> {
 
         let last_second = self.end.saturating_sub(SECOND);
         called.extend(self.add_controller_updates(Essential, last_second, subjects));
+        if self.evidence.is_timeout() {
+            called.extend(self.add_last_moves_of_servers(last_second));
+        }
         called
     }
 

@@ -9,10 +9,11 @@
 //!
 //! The other files decide which calls a story needs, and which [`Remark`] would help.
 
+use super::draft::ClientAction;
 use super::{Draft, Remark, Step, Weight};
 use crate::text::shortened;
 use crate::time::{MILLISECOND, Nanos, format_time};
-use crate::timeline::{Call, Lane, Message, Outcome};
+use crate::timeline::{Call, Lane, Message, Outcome, without_method};
 
 /// A message is called late if it arrives this long after its call was sent.
 pub(super) const LATE_MESSAGE: Nanos = 100 * MILLISECOND;
@@ -43,7 +44,8 @@ impl Draft<'_> {
             .iter_mut()
             .find(|earlier| earlier.step.call == step.call && earlier.step.t <= step.t);
         let Some(earlier) = earlier else {
-            self.propose(weight, step);
+            let is_client = !self.timeline.is_server(call.from);
+            self.propose_action(weight, step, is_client.then_some(ClientAction::Send(call.number)));
             return;
         };
 
@@ -155,9 +157,8 @@ impl Draft<'_> {
     /// The reply to a call, shortened. The timeline stores it as `Get: WrongLeader`, but a step has
     /// already named the method, so that prefix is removed.
     pub(super) fn short_reply(&self, call: &Call) -> String {
-        let prefix = format!("{}: ", self.timeline.method(call).name);
         let reply = self.timeline.reply_text(call);
-        shortened(reply.strip_prefix(&prefix).unwrap_or(&reply))
+        shortened(without_method(&reply, &self.timeline.method(call).name))
     }
 
     /// Says what has become of a request.

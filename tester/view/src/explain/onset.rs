@@ -54,6 +54,10 @@ impl Draft<'_> {
     /// An attempt that has reached a leader is preferred.
     fn add_first_attempt(&mut self) {
         let Some(operation) = self.operation_at_failure() else { return };
+        if self.goes_in_circles(operation) {
+            return; // the first attempts at each group are steps already
+        }
+
         let attempts = self.timeline.calls_of(operation);
         let to_leader = attempts.iter().find(|attempt| self.timeline.has_reached_leader(attempt));
         if let Some(first) = to_leader.or(attempts.first())

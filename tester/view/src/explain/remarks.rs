@@ -13,7 +13,7 @@
 
 use super::Draft;
 use crate::time::{SECOND, format_duration, format_time};
-use crate::timeline::Call;
+use crate::timeline::{Call, Outcome};
 
 /// A further fact about a request. A step has it only if the trace proves it.
 #[derive(Clone, Copy)]
@@ -118,7 +118,12 @@ impl<'a> Draft<'a> {
 /// Says how often a request is repeated in the `later` calls of its sender; `None` if never.
 fn describe_repeats(call: &Call, later: &[&Call]) -> Option<String> {
     let of_method = later.iter().copied().filter(|next| next.method == call.method);
-    let repeats: Vec<&Call> = of_method.take_while(|next| next.has_same_request(call)).collect();
+    let mut repeats: Vec<&Call> =
+        of_method.take_while(|next| next.has_same_request(call)).collect();
+    // A last attempt that is still in flight has no outcome that could differ from the others'.
+    if repeats.len() > 1 && call.is_answered() {
+        repeats.pop_if(|last| last.outcome == Outcome::Pending);
+    }
     let last = format_time(repeats.last()?.sent);
     let elsewhere = repeats.iter().filter(|repeat| repeat.to != call.to).count();
 

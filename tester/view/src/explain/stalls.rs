@@ -71,7 +71,7 @@ impl Draft<'_> {
 
         // The stall gets the weight of the request that it explains, but is no mistake. It is
         // earlier, so it is dropped first if there are too many steps.
-        Some(Proposal { weight: request.weight.min(Weight::Essential), step })
+        Some(Proposal { weight: request.weight.min(Weight::Essential), step, action: None })
     }
 
     /// The step for a stall, if its server has changed meanwhile to the role and the term that it

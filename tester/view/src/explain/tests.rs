@@ -15,6 +15,7 @@ mod faults;
 mod logs;
 mod manual;
 mod replication;
+mod routes;
 mod violations;
 
 use std::ops::Range;

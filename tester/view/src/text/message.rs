@@ -57,6 +57,14 @@ pub(crate) fn first_quoted(message: &str) -> Option<&str> {
     Some(&message[start..end])
 }
 
+/// The contents of all quoted strings, still escaped.
+pub(crate) fn quoted_strings(message: &str) -> Vec<&str> {
+    let structure = mask_strings(message);
+    let quotes: Vec<usize> = structure.match_indices('"').map(|(position, _)| position).collect();
+    let (pairs, _unclosed) = quotes.as_chunks();
+    pairs.iter().map(|&[open, close]| &message[open + 1..close]).collect()
+}
+
 /// Undoes the escapes that `Debug` writes in a string. `None` if one of them is malformed.
 pub(crate) fn unescaped(mut text: &str) -> Option<String> {
     let mut value = String::new();
@@ -103,6 +111,11 @@ pub(crate) fn shortened(message: &str) -> String {
     let omitted = end_of_head(message, &structure)..start_of_tail(message, &structure);
     let ellipsis = ellipsis_for(&structure, omitted.clone());
     format!("{}{ellipsis}{}", &message[..omitted.start], &message[omitted.end..])
+}
+
+/// A request without the id of its session, so that it is the same for every group.
+pub(crate) fn without_session(message: &str) -> String {
+    without_session_id(message, &mask_strings(message)).unwrap_or_else(|| message.to_owned())
 }
 
 /// Removes the id with which a call to a service on rsm begins, because it is long and says little.
@@ -262,6 +275,11 @@ mod tests {
         assert!(has_field(message, "shard: 2"));
         assert!(has_field(message, r#"key: "a, b""#));
         assert!(!has_field(message, "shard: 1"));
+    }
+
+    #[test]
+    fn an_escaped_quote_does_not_end_a_string() {
+        assert_eq!(quoted_strings(r#"Put("a\"b", '"', "", "cut"#), [r#"a\"b"#, ""]);
     }
 
     #[test]

@@ -45,6 +45,7 @@ pub(crate) use self::notes::{Note, Row};
 use self::operations::Clerks;
 pub(crate) use self::operations::{MAX_TIME_SHIFT, Operation};
 pub(crate) use self::recorded::{NotRecorded, Recorded};
+pub(crate) use self::routine::without_method;
 pub(crate) use self::servers::{Marker, MarkerKind, Rule, Sample, ServerState, Violation};
 use crate::Run;
 use crate::logs::LogHistory;

@@ -65,7 +65,7 @@ impl Timeline {
 }
 
 /// `Ok`, for the stored reply `Get: Ok` to the method `Get` or `KVServer.Get`.
-fn without_method<'a>(reply: &'a str, method: &str) -> &'a str {
+pub(crate) fn without_method<'a>(reply: &'a str, method: &str) -> &'a str {
     match reply.split_once(": ") {
         Some((prefix, rest)) if method.rsplit('.').next() == Some(prefix) => rest,
         _ => reply,

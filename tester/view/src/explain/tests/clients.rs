@@ -9,7 +9,8 @@ use events::raft::{Outcome, Reply, What};
 use events::{Operation, Raft};
 
 use super::{END, explain, explain_failure, explain_finding, explain_topic, one_step, operation};
-use crate::explain::Topic;
+use crate::explain::{Evidence, Topic};
+use crate::history::Op;
 use crate::synthetic::{CLIENT, MS, S0, S1, S2, SECOND, TEST_TASK, Trace, follower, leader};
 use crate::{Run, Timeline};
 
@@ -77,6 +78,30 @@ fn a_clerk_that_waits_shows_the_server_that_it_keeps_calling() {
         "clerk 0 sends S1 (follower) Get {k}; the reply is WrongLeader; its next 11 calls all go \
          to S1 too",
     );
+}
+
+/// A clerk returns, begins its next operation and sends its request at second 5. The history gives
+/// the first two later times than the request has in the trace.
+#[test]
+fn the_actions_of_a_clerk_at_one_instant_keep_their_order() {
+    for shift in [0, 1, 50] {
+        let mut trace = Trace::with_clerk();
+        trace.show(0, S0, leader(1));
+        trace.send(5 * SECOND - 2 * MS, CLIENT, S0, "Get {k}").reply("v");
+        trace.send(5 * SECOND, CLIENT, S0, "Put {k}").reply("WrongLeader");
+
+        let returned = 5 * SECOND + shift;
+        let get = Op { returned: Some(returned), ..operation("get", 4..5) };
+        let put = Op { call: returned + 1, returned: None, ..operation("put", 5..6) };
+        let run = Run { ops: vec![get, put], focus: Some(6 * SECOND), ..Run::default() };
+        let report = explain(&trace, run, Evidence { is_over_time: true, ..Evidence::default() });
+
+        let texts = report.texts();
+        let position = |start| texts.iter().position(|text| text.starts_with(start)).unwrap();
+        let starts = ["clerk 0: get(k)", "clerk 0 calls put(k)", "clerk 0 sends S0 (leader) Put"];
+        assert!(starts.map(position).is_sorted(), "{texts:#?}");
+        assert!(report.story.steps.is_sorted_by_key(|step| step.t));
+    }
 }
 
 /// Only the answers of the last second count.
