@@ -140,7 +140,7 @@ fn a_second_cluster_stops_when_the_first_one_returns() {
         // Follow that advice.
         for &id in mistaken {
             cluster.directories.remove(&id);
-            cluster.serve(id, &format!("--cluster {}", member_list(first)));
+            cluster.serve(id, &format!("--join {}", member_list(others)));
             wait_until_ready(id);
             assert_eq!(cluster.add(&[id], 0), NEW_SUM);
         }
