@@ -47,6 +47,7 @@ pub(crate) struct Sink<'a> {
 impl<'a> Sink<'a> {
     /// Creates a sink that appends up to `limit` bytes to `out`. It may write a few more before it
     /// notices the excess.
+    #[inline]
     pub(crate) fn new(out: &'a mut Vec<u8>, limit: usize) -> Sink<'a> {
         let max_len = out.len().saturating_add(limit);
         Sink { out, max_len }
@@ -129,6 +130,7 @@ pub(crate) struct Source<'de> {
 
 impl<'de> Source<'de> {
     /// Reads `bytes` from `position` on, which must be within them.
+    #[inline]
     pub(crate) fn new(bytes: &'de [u8], position: usize) -> Source<'de> {
         debug_assert!(position <= bytes.len(), "position {position} of {} bytes", bytes.len());
         Source { bytes, position }

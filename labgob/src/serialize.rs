@@ -27,6 +27,7 @@ pub(crate) struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     /// Creates a writer that accepts this many zero-sized elements. The sink limits the bytes.
+    #[inline]
     pub(crate) fn new(sink: Sink<'a>, max_empty_elements: usize) -> Writer<'a> {
         Writer {
             sink,

@@ -7,6 +7,7 @@ use labrt::panics::contain;
 ///
 /// # Errors
 /// That of `encode`, or [`labgob::Error::Refused`] with the message of its panic.
+#[inline]
 pub fn encode<T>(encode: impl FnOnce() -> Result<T, labgob::Error>) -> Result<T, labgob::Error> {
     match contain(&"the `Serialize` of a request or a reply", encode) {
         Ok(result) => result,
@@ -18,6 +19,7 @@ pub fn encode<T>(encode: impl FnOnce() -> Result<T, labgob::Error>) -> Result<T,
 ///
 /// # Errors
 /// That of `decode`, or [`labgob::Error::Corrupt`] with the message of its panic.
+#[inline]
 pub fn decode<T>(decode: impl FnOnce() -> Result<T, labgob::Error>) -> Result<T, labgob::Error> {
     match contain(&"the `Deserialize` of a request or a reply", decode) {
         Ok(result) => result,

@@ -39,6 +39,7 @@ pub(crate) struct Reader<'de> {
 
 impl<'de> Reader<'de> {
     /// Creates a reader that accepts this many zero-sized elements.
+    #[inline]
     pub(crate) fn new(source: Source<'de>, max_empty_elements: usize) -> Reader<'de> {
         Reader {
             source,
