@@ -399,7 +399,10 @@ impl<M: Service> Clerk<M> {
         request: Numbered<M::Request>,
         outcome: &Result<M::Reply, CallError>,
     ) {
-        let is_small = |reply| labgob::encode_with_limit(reply, MAX_ABANDONED_REPLY_BYTES).is_ok();
+        let scratch = &mut lease.scratch;
+        scratch.clear();
+        let mut is_small =
+            |reply| labgob::encode_into(reply, MAX_ABANDONED_REPLY_BYTES, scratch).is_ok();
         match outcome {
             Ok(reply) if is_small(reply) => lease.release = None,
             Ok(_) | Err(CallError::NewerReply(_) | CallError::Unreadable(_)) => {

@@ -32,6 +32,7 @@ struct IdleSession {
     client: Client,
     /// The message that makes the servers discard this session's last reply, if that is large.
     release: Option<Release>,
+    scratch: Vec<u8>,
 }
 
 /// A session that is in use. Dropping this returns it to the pool.
@@ -44,15 +45,16 @@ pub(super) struct Lease<'p> {
     pub(super) client: Client,
     /// Set while the servers may hold a large reply in this session.
     pub(super) release: Option<Release>,
+    /// A buffer in which each reply is measured, so that no call allocates one.
+    pub(super) scratch: Vec<u8>,
     /// Passed on after the session has been returned.
     _turn: Turn<'p>,
 }
 
 impl Pool {
     pub(super) fn new(size: NonZeroUsize, new_session: fn() -> Client) -> Pool {
-        let idle: BTreeMap<_, _> = (0..size.get())
-            .map(|slot| (slot, IdleSession { client: new_session(), release: None }))
-            .collect();
+        let unused = || IdleSession { client: new_session(), release: None, scratch: Vec::new() };
+        let idle: BTreeMap<_, _> = (0..size.get()).map(|slot| (slot, unused())).collect();
         Pool {
             first_id: Mutex::new(idle[&0].client.session()),
             turns: Turns::new(size.get(), MAX_QUEUED_CALLS),
@@ -78,8 +80,9 @@ impl Pool {
     ) -> Result<Lease<'_>, CallError> {
         let _turn = self.turns.take(waiting, deadline).await?;
         let idle = self.idle.lock().pop_first();
-        let (slot, IdleSession { client, release }) = idle.expect("each turn has a session");
-        Ok(Lease { pool: self, slot, client, release, _turn })
+        let (slot, session) = idle.expect("each turn has a session");
+        let IdleSession { client, release, scratch } = session;
+        Ok(Lease { pool: self, slot, client, release, scratch, _turn })
     }
 
     /// Whether an idle session has a reply to release.
@@ -120,7 +123,11 @@ impl Drop for Pool {
 
 impl Drop for Lease<'_> {
     fn drop(&mut self) {
-        let session = IdleSession { client: self.client.clone(), release: self.release.take() };
+        let session = IdleSession {
+            client: self.client.clone(),
+            release: self.release.take(),
+            scratch: std::mem::take(&mut self.scratch),
+        };
         self.pool.idle.lock().insert(self.slot, session);
     }
 }
