@@ -28,7 +28,7 @@ pub(crate) enum Wait {
 impl std::fmt::Display for Wait {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Wait::Lock { created, .. } => write!(f, "waits for {}", Place(*created).lock_name()),
+            Wait::Lock { created, .. } => write!(f, "waits for {}", Place(created).lock_name()),
             Wait::Condvar => f.write_str("waits to be notified"),
             Wait::Receive => f.write_str("waits to receive"),
             Wait::Send => f.write_str("waits to send"),
