@@ -10,18 +10,24 @@
 //!
 //! A line was either cut from a file that learners get, or dropped with its whole file. In the
 //! second case, learners may get a *skeleton* instead: a file with declarations and `todo!`s.
+//!
+//! An instructor who adds a lab naturally uses some lines that our tests and guides have had all
+//! along, such as a sleep. Those are no leaks ([`common_lines_of`]).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::Result;
 use handout::{Asked, File, LeftOut, Plan, Track};
-use lab::parts::LABS;
+use lab::parts::{LABS, Lab};
 
 use super::ALL_PARTS;
 
 /// Lines of a solution with fewer characters than this reveal nothing, and do not count as leaks.
 const MIN_LEAK_LENGTH: usize = 30;
+
+/// A file outside of an added lab leaks that lab's solution if it has this many of its lines.
+const MIN_COPIED_LINES: usize = 3;
 
 /// The solution of lab 3 in the course track.
 const COURSE_RAFT: &str = "solutions/raft";
@@ -37,7 +43,7 @@ pub fn check_texts(root: &Path, tracks: &[Track]) -> Result<Vec<String>> {
     let mut found = Vec::new();
     for track in tracks.iter().copied() {
         let plan = unsolved(root, track)?;
-        let problems = [find_leaks(&plan), uneditable_stubs(&plan)].concat();
+        let problems = [find_leaks(&plan, &LABS.labs), uneditable_stubs(&plan)].concat();
         found.extend(problems.iter().map(|text| format!("{}: {text}", track.name())));
     }
     Ok(found)
@@ -63,8 +69,12 @@ pub fn unsolved(root: &Path, track: Track) -> Result<Plan> {
 }
 
 /// Describes each line of a solution that the handout shows, even if in a comment or a document.
-fn find_leaks(plan: &Plan) -> Vec<String> {
-    let shown = shown_lines(plan);
+fn find_leaks(plan: &Plan, labs: &[Lab]) -> Vec<String> {
+    let shown = shown_lines(plan, labs);
+    let added_labs = labs.iter().filter(|lab| is_added(lab));
+    let common: Vec<(&Lab, BTreeSet<&str>)> =
+        added_labs.map(|lab| (lab, common_lines_of(lab, plan))).collect();
+
     let mut problems = Vec::new();
     for left_out in code_lines(&plan.left_out) {
         let code = normalise(&left_out.line);
@@ -73,6 +83,9 @@ fn find_leaks(plan: &Plan) -> Vec<String> {
         }
         let Some(occurrence) = shown.get(code) else { continue };
         if occurrence.is_skeleton && skeleton_may_repeat(left_out) {
+            continue;
+        }
+        if common.iter().any(|(lab, lines)| is_from(lab, left_out) && lines.contains(code)) {
             continue;
         }
 
@@ -86,6 +99,42 @@ fn find_leaks(plan: &Plan) -> Vec<String> {
     }
     problems.dedup();
     problems
+}
+
+/// Whether an instructor has added this lab. The skeletons of our own labs are all in one folder.
+fn is_added(lab: &Lab) -> bool {
+    lab.stubs.as_ref().is_some_and(|stubs| !Path::new(stubs).starts_with(SKELETONS))
+}
+
+/// Whether a line is from the solution of a lab.
+fn is_from(lab: &Lab, left_out: &LeftOut) -> bool {
+    left_out.source.starts_with(&lab.package)
+}
+
+/// The lines of an added lab's solution that the handout has by coincidence: in a file outside of
+/// the lab's crate and guides, which has fewer than [`MIN_COPIED_LINES`] of them.
+fn common_lines_of<'a>(lab: &Lab, plan: &'a Plan) -> BTreeSet<&'a str> {
+    let solution: BTreeSet<&str> = code_lines(&plan.left_out)
+        .into_iter()
+        .filter(|left_out| is_from(lab, left_out))
+        .map(|left_out| normalise(&left_out.line))
+        .filter(|code| is_revealing(code, plan))
+        .collect();
+
+    let mut common = BTreeSet::new();
+    for (path, file) in &plan.files {
+        let is_guide = lab.parts.iter().any(|part| path == Path::new(&part.guide));
+        if is_guide || path == Path::new(&lab.guide) || path.starts_with(&lab.package) {
+            continue;
+        }
+
+        let lines = file.text().lines().map(normalise);
+        let shared: BTreeSet<&str> = lines.filter(|code| solution.contains(code)).collect();
+        if shared.len() < MIN_COPIED_LINES {
+            common.extend(shared);
+        }
+    }
+    common
 }
 
 /// The left-out lines without comments and attributes, in which two files may well use the same
@@ -153,10 +202,10 @@ struct Occurrence<'a> {
 }
 
 /// The first occurrence of each line of a handout, by its [normalised](normalise) text.
-fn shown_lines(plan: &Plan) -> BTreeMap<&str, Occurrence<'_>> {
+fn shown_lines<'a>(plan: &'a Plan, labs: &[Lab]) -> BTreeMap<&'a str, Occurrence<'a>> {
     let mut shown = BTreeMap::new();
     for (path, file) in &plan.files {
-        let of_entries = LABS.labs.iter().filter_map(|lab| lab.stubs.as_deref());
+        let of_entries = labs.iter().filter_map(|lab| lab.stubs.as_deref());
         let is_skeleton =
             of_entries.chain([SKELETONS]).any(|folder| file.source.starts_with(folder));
         for (line_number, line) in (1..).zip(file.text().lines()) {
@@ -205,7 +254,7 @@ mod tests {
             let file = plan.files.get_mut(Path::new(place)).unwrap();
             file.bytes = fs::read(root.join(source)).unwrap();
             let is_reported = |leak: &String| leak.starts_with(place) && leak.contains(source);
-            assert!(find_leaks(&plan).iter().any(is_reported), "{source} in {place}");
+            assert!(find_leaks(&plan, &LABS.labs).iter().any(is_reported), "{source} in {place}");
         }
     }
 
@@ -226,7 +275,7 @@ mod tests {
             ..Plan::default()
         };
 
-        find_leaks(&plan).len()
+        find_leaks(&plan, &[]).len()
     }
 
     #[test]
@@ -249,5 +298,57 @@ mod tests {
     fn an_example_in_a_cut_comment_can_leak() {
         let documented = format!("/// ```\n/// {CODE}\n/// ```\n/// {PROSE}");
         assert_eq!(count_leaks(&documented, &documented), 1);
+    }
+
+    /// The solution of a lab 6, in `ranges/src`.
+    const SOLUTION: [&str; 3] = [
+        "labrt::sleep(Duration::from_millis(50));",
+        "self.ranges.retain(|range| range.from < range.to);",
+        "self.outgoing = Some(self.cells.split_off(&key));",
+    ];
+
+    /// The number of leaks if lab 6 has its stubs in this folder, and each of the files at `paths`
+    /// shows these `lines`.
+    fn count_leaks_of_lab_6(stubs: &str, paths: &[&str], lines: &[&str]) -> usize {
+        let entry = serde_json::json!({
+            "lab": "6", "crate": "ranges", "guide": "docs/labs/6.md", "stubs": stubs,
+            "parts": [{ "part": "6a", "title": "ranges" }],
+        });
+        let lab: Lab = serde_json::from_value(entry).unwrap();
+
+        let left_out = |line: &str| LeftOut {
+            source: "ranges/src/store.rs".into(),
+            line: line.to_owned(),
+            with_file: true,
+        };
+        let file = |path: &str| File { source: path.into(), bytes: lines.join("\n").into() };
+        let plan = Plan {
+            files: paths.iter().map(|&path| (path.into(), file(path))).collect(),
+            left_out: SOLUTION.map(left_out).into(),
+            ..Plan::default()
+        };
+        find_leaks(&plan, &[lab]).len()
+    }
+
+    #[test]
+    fn an_added_lab_may_share_a_few_lines_with_the_other_labs() {
+        let old_test = "kvraft/tests/lab/main.rs";
+        for paths in [&[old_test][..], &["docs/labs/4.md"], &[old_test, "ranges/tests/main.rs"]] {
+            assert_eq!(count_leaks_of_lab_6("ranges/stubs", paths, &SOLUTION[..2]), 0, "{paths:?}");
+        }
+    }
+
+    #[test]
+    fn an_added_lab_leaks_through_one_line_of_its_own_files_or_a_passage_elsewhere() {
+        for own_file in ["docs/labs/6.md", "ranges/tests/main.rs"] {
+            assert_eq!(count_leaks_of_lab_6("ranges/stubs", &[own_file], &SOLUTION[..1]), 1);
+        }
+        assert_eq!(count_leaks_of_lab_6("ranges/stubs", &["docs/labs/4.md"], &SOLUTION), 3);
+    }
+
+    #[test]
+    fn one_of_our_own_labs_leaks_through_one_line_anywhere() {
+        let stubs = format!("{SKELETONS}/stubs/ranges");
+        assert_eq!(count_leaks_of_lab_6(&stubs, &["docs/labs/4.md"], &SOLUTION[..1]), 1);
     }
 }
