@@ -242,9 +242,9 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Puts the actions of clients at one instant into their true order, within the places that they
-    /// have among the sorted proposals. Their times cannot tell that order, because they are equal
-    /// or have been shifted by a history.
+    /// Puts the actions of clients at one instant into their true order, within the places that
+    /// they have among the sorted proposals. Their times cannot tell that order, because they are
+    /// equal or have been shifted by a history.
     fn order_simultaneous_actions(&mut self) {
         let is_same_instant =
             |one: &Proposal, next: &Proposal| next.step.t - one.step.t <= MAX_TIME_SHIFT;

@@ -3,8 +3,8 @@
 //! a *move*.
 //!
 //! The trace does not say which RPCs move data, or which shard a key is in. So the candidates are
-//! all updates of *operators*: clients other than clerks, and servers that call another group
-//! of their own accord. They are narrowed down by searching their texts for the key:
+//! all updates of *operators*: clients other than clerks, and servers that call another group of
+//! their own accord. They are narrowed down by searching their texts for the key:
 //!
 //! ```text
 //! operator to G1: Move {"j"}       left out
@@ -30,7 +30,7 @@ use super::draft::MAX_STEPS_WITH_MOVES;
 use super::{Draft, Remark};
 use crate::text::{first_quoted, numeric_fields};
 use crate::time::Nanos;
-use crate::timeline::{Call, Lane, Operation, Outcome, TaskId};
+use crate::timeline::{Call, Lane, Operation, Outcome, TaskId, TextId};
 
 /// The number of moves that are shown from before the first operation in the report.
 const EARLIER_MOVES: usize = 2;
@@ -40,6 +40,15 @@ const MOVES_BEFORE_WAIT: usize = 5;
 const RESERVED_STEPS: usize = 2;
 /// How the text of a message says that it leaves out elements, as in `[1, 2, 3, …, 9 in all]`.
 const ELISION: &str = " in all";
+
+/// What all attempts of one request to one group have in common.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Request {
+    /// The text begins with the name of the method.
+    Known { group: Option<u64>, text: TextId },
+    /// Its retries cannot be recognised.
+    WithoutText { call: u64 },
+}
 
 impl<'a> Draft<'a> {
     /// Adds as many moves of the keys of these operations as fit, and says so if one from `since`
@@ -93,7 +102,8 @@ impl<'a> Draft<'a> {
             self.add_call_with(Essential, call, Remark::Original);
 
             let earlier = moves.iter().find(|old| {
-                old.sent < call.sent && old.has_same_request(call) && old.reply != call.reply
+                let is_same = self.request_of(old) == self.request_of(call);
+                is_same && old.sent < call.sent && old.reply != call.reply
             });
             if let Some((earlier, receiver)) = earlier.zip(call.to) {
                 self.add_recovery(Essential, receiver, earlier.sent);
@@ -101,9 +111,9 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// The moves of these `keys` from `since` on, and this many `earlier` ones. The most important
-    /// are at the end.
-    fn ranked_moves(&self, keys: &[String], since: Nanos, earlier: usize) -> Vec<&'a Call> {
+    /// The moves of these `keys` from `since` on, and a few earlier ones. The most important are at
+    /// the end.
+    fn ranked_moves(&self, keys: &[String], since: Nanos, max_earlier: usize) -> Vec<&'a Call> {
         let calls = self.distinct_operator_calls();
         let mut moves = calls.clone();
         let mut keyless_calls = Vec::new();
@@ -112,8 +122,8 @@ impl<'a> Draft<'a> {
             keyless_calls = self.keyless_calls_related_to(&moves, &calls);
         }
 
-        let all_earlier = moves.partition_point(|call| call.sent < since);
-        moves.drain(..all_earlier.saturating_sub(earlier));
+        let earlier = moves.partition_point(|call| call.sent < since);
+        moves.drain(..earlier.saturating_sub(max_earlier));
         let start = moves.first().map_or(since, |first| first.sent.min(since));
         moves.extend(keyless_calls.into_iter().filter(|call| call.sent >= start));
 
@@ -162,31 +172,26 @@ impl<'a> Draft<'a> {
     /// The updates of operators, without their retries. A request that a leader has handled is kept
     /// with the last call for each of its replies, and any other with its last attempt.
     fn distinct_operator_calls(&self) -> Vec<&'a Call> {
-        let timeline = self.timeline;
         let calls = self.operator_calls();
-        let is_executed = |call: &Call| {
-            !call.is_futile && call.is_handled_by(self.end) && timeline.has_reached_leader(call)
-        };
-        // Without its text, a request cannot be recognised as a retry.
-        let request_of = |call: &Call| (call.method, call.request.ok_or(call.number));
-        let mut shown_requests: BTreeSet<_> =
-            calls.iter().filter(|call| is_executed(call)).map(|call| request_of(call)).collect();
-
-        let mut shown_replies = BTreeSet::new();
+        let executed = calls.iter().filter(|call| self.is_executed(call));
+        let mut seen_requests: BTreeSet<Request> =
+            executed.map(|call| self.request_of(call)).collect();
+        let mut seen_replies = BTreeSet::new();
         let mut next_of_sender: BTreeMap<Option<Lane>, &Call> = BTreeMap::new();
+
         let mut distinct = Vec::new();
         for &call in calls.iter().rev() {
-            let is_new = if is_executed(call) {
-                // An operator that polls uses only the last reply.
-                let next = next_of_sender.insert(call.from, call);
-                let is_poll = call.is_answered()
-                    && next.is_some_and(|next| is_executed(next) && next.has_same_request(call));
-                !is_poll && shown_replies.insert((call.from, request_of(call), call.reply))
+            let request = self.request_of(call);
+            let next = next_of_sender.insert(call.from, call);
+            // An operator that polls acts only on the last reply.
+            let is_poll = call.is_answered()
+                && next
+                    .is_some_and(|next| self.is_executed(next) && self.request_of(next) == request);
+
+            let is_new = if self.is_executed(call) {
+                !is_poll && seen_replies.insert((call.from, request, call.reply))
             } else {
-                if next_of_sender.get(&call.from).is_some_and(|next| !next.has_same_request(call)) {
-                    next_of_sender.remove(&call.from);
-                }
-                call.outcome != Outcome::Pending && shown_requests.insert(request_of(call))
+                call.outcome != Outcome::Pending && seen_requests.insert(request)
             };
             if is_new {
                 distinct.push(call);
@@ -194,6 +199,18 @@ impl<'a> Draft<'a> {
         }
         distinct.reverse();
         distinct
+    }
+
+    /// Whether a leader has handled a call by the end of the story.
+    fn is_executed(&self, call: &Call) -> bool {
+        !call.is_futile && call.is_handled_by(self.end) && self.timeline.has_reached_leader(call)
+    }
+
+    fn request_of(&self, call: &Call) -> Request {
+        match call.request {
+            Some(text) => Request::Known { group: self.timeline.group_of(call.to), text },
+            None => Request::WithoutText { call: call.number },
+        }
     }
 
     /// All updates that operators have sent to Raft servers.
@@ -225,9 +242,9 @@ impl<'a> Draft<'a> {
             .collect()
     }
 
-    /// Whether the texts of these calls contain one of the `keys`, or any recently used key. If not,
-    /// the service probably does not print its keys, and a call without the key in its text may
-    /// still have moved it.
+    /// Whether the texts of these calls contain one of the `keys`, or any recently used key. If
+    /// not, the service probably does not print its keys, and a call without the key in its text
+    /// may still have moved it.
     fn are_keys_visible(&self, calls: &[&Call], keys: &[String]) -> bool {
         let all_texts: String = calls.iter().map(|call| self.request_and_reply(call)).collect();
         let recent = self.timeline.operations.iter().rev().take(SEARCH_DEPTH);

@@ -273,6 +273,17 @@ fn a_refusal_comes_with_the_move_that_has_lost_its_key() {
 }
 
 #[test]
+fn a_request_that_reaches_only_one_of_two_groups_is_shown_for_both() {
+    let mut trace = trace_with_refusals(|_| r#"Get {"k"}"#.to_owned());
+    send_move(&mut trace, SECOND, S0, "Commit {tx: 7}", Some("Done"));
+    send_move(&mut trace, 2 * SECOND, S1, "Commit {tx: 7}", None);
+
+    let report = explain_stuck_get(&trace);
+    report.assert_mentions("G0.S0 Commit {tx: 7}; the reply is Done");
+    report.assert_mentions("G1.S0 Commit {tx: 7}; it never arrives");
+}
+
+#[test]
 fn an_operator_that_polls_shows_only_its_last_reply() {
     let mut trace = trace_with_refusals(|_| r#"Get {"k"}"#.to_owned());
     send_move(&mut trace, SECOND, S0, r#"Move {"k"}"#, Some("not yet"));
