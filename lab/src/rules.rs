@@ -14,10 +14,16 @@
 //! macro or alias of the submission can switch it off. Of the standard library and of labrt, only
 //! listed names are allowed. A name that hides the rest of its path (`use std as s`,
 //! `std::$module`) is not on the list. The lists themselves are in `rules/lists.rs`.
+//!
+//! The search runs outside of the sandbox, so it first refuses code that is nested too deeply for
+//! its stack (`rules/limits.rs`).
 
 mod declarations;
+mod limits;
 mod lists;
 mod scanner;
+#[cfg(test)]
+mod std_names;
 #[cfg(test)]
 mod tests;
 mod tokens;
@@ -27,11 +33,12 @@ use std::fmt;
 use std::fs;
 use std::path::Path;
 
-use proc_macro2::TokenStream;
+use proc_macro2::{TokenStream, TokenTree};
 use serde::{Deserialize, Serialize};
 use walkdir::{DirEntry, WalkDir};
 
 use declarations::Declarations;
+use limits::Excess;
 
 /// The list of the learner's files, at the root of a handout (the labs without their solutions).
 pub const EDITABLE: &str = "editable.txt";
@@ -53,6 +60,7 @@ pub enum Rule {
     Hooks,
     Hidden,
     Unreadable,
+    Nesting,
     Clocks,
     Randomness,
     HashOrder,
@@ -79,6 +87,7 @@ impl Rule {
             Rule::Hooks => "changes how failures are reported",
             Rule::Hidden => "is not on the list of names that submissions may use",
             Rule::Unreadable => "cannot be read as Rust",
+            Rule::Nesting => "is beyond what the grader reads: split it up",
             Rule::Clocks => "reads the real clock: use labrt::now",
             Rule::Randomness => "differs from run to run: use labrt::random_range",
             Rule::HashOrder => {
@@ -159,29 +168,33 @@ pub fn search(files: &BTreeMap<String, String>) -> Vec<Finding> {
     let mut findings = Vec::new();
 
     // A file may use what another one declares, so all are read before any is checked.
-    let mut declarations = Declarations::default();
     let mut parsed = Vec::new();
     for (file, source) in files {
-        match source.parse::<TokenStream>().map(Vec::from_iter) {
-            Ok(tokens) => {
-                declarations.add_file(&tokens);
-                parsed.push((file, tokens));
-            }
-            Err(error) => findings.push(Finding {
-                file: file.clone(),
-                line: error.span().start().line,
-                rule: Rule::Unreadable,
-                name: "the text".to_owned(),
-            }),
+        match read_tokens(file, source) {
+            Ok(tokens) => parsed.push((file, tokens)),
+            Err(finding) => findings.push(finding),
         }
     }
+    let declarations = Declarations::of_files(parsed.iter().map(|(_, tokens)| &tokens[..]));
     for (file, tokens) in parsed {
         findings.extend(scanner::scan_file(file, &tokens, &declarations));
     }
 
     findings.sort();
-    findings.dedup_by(|a, b| (&a.file, a.line, a.rule) == (&b.file, b.line, b.rule));
     findings
+}
+
+/// Splits a source into tokens, which are within the [`limits`].
+fn read_tokens(file: &str, source: &str) -> Result<Vec<TokenTree>, Finding> {
+    let finding = |line, rule, name| Finding { file: file.to_owned(), line, rule, name };
+    let stream: TokenStream = source.parse().map_err(|error: proc_macro2::LexError| {
+        finding(error.span().start().line, Rule::Unreadable, "the text".to_owned())
+    })?;
+
+    match limits::find_excess(&stream) {
+        Some(Excess { span, what }) => Err(finding(span.start().line, Rule::Nesting, what)),
+        None => Ok(stream.into_iter().collect()),
+    }
 }
 
 /// Whether this is a Rust file, and not the `._name.rs` in which macOS keeps the metadata of one.

@@ -10,8 +10,12 @@ use proc_macro2::TokenTree;
 
 use super::lists::{IMMUTABLE_TYPES, is_listed};
 use super::tokens::{
-    follows_punct, is_punct, paths_after, plain_name, tokens_in, tokens_in_braces,
+    begins_declaration, follows_punct, is_punct, paths_after, plain_name, tokens_in,
+    tokens_in_braces,
 };
+
+/// Stands for a type that cannot be read, and is on no list.
+const UNKNOWN_TYPE: &str = "unknown type";
 
 /// What all files of a submission declare.
 #[derive(Default)]
@@ -20,13 +24,20 @@ pub(super) struct Declarations {
     std_modules: BTreeSet<String>,
     /// For each type or alias, the names of the types of which it is made.
     components: BTreeMap<String, BTreeSet<String>>,
+    /// Those of these types whose values may change while they are shared.
+    mutable_types: BTreeSet<String>,
 }
 
 impl Declarations {
-    /// Records the declarations in the tokens of one file.
-    pub(super) fn add_file(&mut self, tokens: &[TokenTree]) {
-        let in_use = false;
-        self.add_tokens(tokens, in_use);
+    /// Collects the declarations in the tokens of each file.
+    pub(super) fn of_files<'a>(files: impl Iterator<Item = &'a [TokenTree]>) -> Declarations {
+        let mut declarations = Declarations::default();
+        for tokens in files {
+            let in_use = false;
+            declarations.add_tokens(tokens, in_use);
+        }
+        declarations.mutable_types = declarations.find_mutable_types();
+        declarations
     }
 
     /// `in_use` says whether the tokens begin inside a `use` item, where `as` is not a cast.
@@ -38,7 +49,9 @@ impl Declarations {
                 TokenTree::Ident(word) => match plain_name(word).as_str() {
                     "use" => in_use = true,
                     "std" => self.add_std_modules(&paths_after(tokens, position)),
-                    keyword @ ("struct" | "enum" | "union" | "type") => {
+                    keyword @ ("struct" | "enum" | "union" | "type")
+                        if begins_declaration(tokens, position) =>
+                    {
                         self.add_type(keyword, &tokens[position + 1..]);
                     }
                     "as" if in_use && position > 0 => self.add_alias(&tokens[position - 1..]),
@@ -63,7 +76,11 @@ impl Declarations {
     /// Records the import `Original as Alias` with which `tokens` begin.
     fn add_alias(&mut self, tokens: &[TokenTree]) {
         if let [original, _as, TokenTree::Ident(alias), ..] = tokens {
-            self.components.entry(plain_name(alias)).or_default().insert(original.to_string());
+            let original = match original {
+                TokenTree::Ident(name) => plain_name(name),
+                _ => UNKNOWN_TYPE.to_owned(),
+            };
+            self.components.entry(plain_name(alias)).or_default().insert(original);
         }
     }
 
@@ -89,22 +106,37 @@ impl Declarations {
     pub(super) fn is_immutable(&self, type_tokens: &[TokenTree]) -> bool {
         let mut names = BTreeSet::new();
         collect_type_names(type_tokens, &mut names);
+        !names.iter().any(|name| self.mutable_types.contains(name) || self.is_unknown(name))
+    }
 
-        let mut pending: Vec<&String> = names.iter().collect();
-        let mut seen = BTreeSet::new();
-        while let Some(name) = pending.pop() {
-            if !seen.insert(name) {
-                continue;
-            }
-            match self.components.get(name) {
-                Some(components) => pending.extend(components),
-                // A name in capitals is the length of an array, or a type parameter.
-                None if !name.contains(char::is_lowercase) => {}
-                None if is_listed(IMMUTABLE_TYPES, name) => {}
-                None => return false,
+    /// Whether a type is neither declared nor known to be immutable.
+    fn is_unknown(&self, name: &str) -> bool {
+        // A name in capitals is the length of an array, or a type parameter.
+        !self.components.contains_key(name)
+            && name.contains(char::is_lowercase)
+            && !is_listed(IMMUTABLE_TYPES, name)
+    }
+
+    /// The declared types that contain an unknown one, directly or through others.
+    fn find_mutable_types(&self) -> BTreeSet<String> {
+        let mut containers: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for (name, components) in &self.components {
+            for component in components {
+                containers.entry(component).or_default().push(name);
             }
         }
-        true
+
+        let mut pending: Vec<&str> =
+            containers.keys().copied().filter(|name| self.is_unknown(name)).collect();
+        let mut mutable = BTreeSet::new();
+        while let Some(component) = pending.pop() {
+            for &container in containers.get(component).into_iter().flatten() {
+                if mutable.insert(container.to_owned()) {
+                    pending.push(container);
+                }
+            }
+        }
+        mutable
     }
 }
 
@@ -114,6 +146,10 @@ fn split_head_and_body(tokens: &[TokenTree]) -> (&[TokenTree], Vec<TokenTree>) {
     for (position, token) in tokens.iter().enumerate() {
         if let Some(body) = tokens_in_braces(token) {
             return (&tokens[..position], body);
+        }
+        if begins_declaration(tokens, position) {
+            // The head includes its keyword and its name, and so counts as an unknown type.
+            return (&tokens[..position + 2], Vec::new());
         }
         if is_punct(tokens, position, ';') {
             return (&tokens[..position], Vec::new());
@@ -127,9 +163,14 @@ fn collect_type_names(tokens: &[TokenTree], names: &mut BTreeSet<String>) {
     for (position, token) in tokens.iter().enumerate() {
         let follows = |sign| follows_punct(tokens, position, sign);
         match token {
-            // `$T` and `m!()` could be any type, so they get a name that is on no list.
+            // If declarations could contain each other, each would read all the others.
+            _ if begins_declaration(tokens, position) => {
+                names.insert(UNKNOWN_TYPE.to_owned());
+                return;
+            }
+            // `$T` and `m!()` could be any type.
             TokenTree::Ident(_) if follows('$') || is_punct(tokens, position + 1, '!') => {
-                names.insert("macro".to_owned());
+                names.insert(UNKNOWN_TYPE.to_owned());
             }
             TokenTree::Ident(name) => {
                 let is_lifetime = follows('\'');

@@ -5,16 +5,19 @@
 //! Macros are not expanded. Instead, the scanner rejects the constructs with which a macro could
 //! assemble a forbidden name from harmless pieces.
 
+use std::collections::BTreeMap;
+
 use proc_macro2::{Delimiter, Literal, Span, TokenStream, TokenTree};
 
 use super::declarations::Declarations;
+use super::limits::{self, Excess, MAX_NESTED_STRINGS};
 use super::lists::{
     DANGEROUS_MODULES, FORBIDDEN_CRATES, FORBIDDEN_MACROS, FORBIDDEN_NAMES, RESTRICTED_MODULES,
     rule_for_labrt_path, rule_for_std_path,
 };
 use super::tokens::{
-    find_punct, follows_punct, is_path_separator, is_punct, is_word, paths_after, plain_name,
-    tokens_in,
+    begins_declaration, find_punct, follows_punct, is_path_separator, is_punct, is_word,
+    paths_after, plain_name, tokens_in,
 };
 use super::{Finding, Rule};
 
@@ -27,9 +30,11 @@ pub(super) fn scan_file(
     tokens: &[TokenTree],
     declarations: &Declarations,
 ) -> Vec<Finding> {
-    let mut scanner = Scanner { file, declarations, literal_line: None, findings: Vec::new() };
+    let mut scanner = Scanner { declarations, string_lines: Vec::new(), names: BTreeMap::new() };
     scanner.scan(tokens, Context::Code);
-    scanner.findings
+
+    let finding = |((line, rule), name)| Finding { file: file.to_owned(), line, rule, name };
+    scanner.names.into_iter().map(finding).collect()
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -74,22 +79,21 @@ impl Word<'_> {
 
 /// Walks through the tokens of one file, and collects its violations.
 struct Scanner<'a> {
-    file: &'a str,
     declarations: &'a Declarations,
-    /// The line of the string literal that is being scanned, whose own tokens count from line 1.
-    literal_line: Option<usize>,
-    findings: Vec<Finding>,
+    /// The lines of the string literals that are being scanned, the outermost first. Their own
+    /// tokens count from line 1.
+    string_lines: Vec<usize>,
+    /// For each line and each rule that it breaks, the name that comes first in the alphabet.
+    names: BTreeMap<(usize, Rule), String>,
 }
 
 impl Scanner<'_> {
     fn report(&mut self, span: Span, rule: Rule, name: &str) {
-        let line = self.literal_line.unwrap_or_else(|| span.start().line);
-        self.findings.push(Finding {
-            file: self.file.to_owned(),
-            line,
-            rule,
-            name: name.to_owned(),
-        });
+        let line = self.string_lines.first().copied().unwrap_or_else(|| span.start().line);
+        let first = self.names.entry((line, rule)).or_insert_with(|| name.to_owned());
+        if name < first.as_str() {
+            name.clone_into(first);
+        }
     }
 
     fn scan(&mut self, tokens: &[TokenTree], context: Context) {
@@ -147,15 +151,25 @@ impl Scanner<'_> {
             return;
         }
 
-        let Ok(tokens) = text.parse::<TokenStream>().map(Vec::from_iter) else { return };
+        let Ok(stream) = text.parse::<TokenStream>() else { return };
+        let tokens = Vec::from_iter(stream.clone());
         // Two words in a row are taken for a sentence that only mentions a path.
         let is_prose = tokens
             .windows(2)
             .any(|pair| matches!(pair, [TokenTree::Ident(_), TokenTree::Ident(_)]));
-        if !is_prose {
-            let outer_line = self.literal_line.replace(literal.span().start().line);
+        if is_prose {
+            return;
+        }
+
+        if self.string_lines.len() == MAX_NESTED_STRINGS {
+            let what = format!("a path in more than {MAX_NESTED_STRINGS} nested strings");
+            self.report(literal.span(), Rule::Nesting, &what);
+        } else if let Some(Excess { what, .. }) = limits::find_excess(&stream) {
+            self.report(literal.span(), Rule::Nesting, &what);
+        } else {
+            self.string_lines.push(literal.span().start().line);
             self.scan(&tokens, Context::Code);
-            self.literal_line = outer_line;
+            self.string_lines.pop();
         }
     }
 
@@ -234,7 +248,13 @@ impl Scanner<'_> {
             [TokenTree::Ident(name), TokenTree::Punct(sign), rest @ ..]
                 if name != "mut" && sign.as_char() == ':' =>
             {
-                &rest[..find_punct(rest, '=')?]
+                let ends_type =
+                    |at: &usize| is_punct(rest, *at, '=') || begins_declaration(rest, *at);
+                let end = (0..rest.len()).find(ends_type)?;
+                if begins_declaration(rest, end) {
+                    return Some(Rule::Statics);
+                }
+                &rest[..end]
             }
             _ => return Some(Rule::Statics),
         };
@@ -253,7 +273,8 @@ fn look_up(list: &[(&str, Rule)], name: &str) -> Option<Rule> {
 /// The `<T>` of `LazyLock<T>` or `OnceLock<T>`; `None` for any other type.
 fn type_in_once_cell(type_tokens: &[TokenTree]) -> Option<&[TokenTree]> {
     let (path, arguments) = type_tokens.split_at(find_punct(type_tokens, '<')?);
-    matches!(path.last()?.to_string().as_str(), "LazyLock" | "OnceLock").then_some(arguments)
+    let last = path.len().checked_sub(1)?;
+    (is_word(path, last, "LazyLock") || is_word(path, last, "OnceLock")).then_some(arguments)
 }
 
 /// The value of `name = "value"` at `position`, unless a word such as `let` precedes the name.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::limits::{MAX_CHAIN_TOKENS, MAX_NESTED_BRACKETS};
 use super::{Finding, Rule, search};
 
 /// Searches a submission that consists of one file.
@@ -104,6 +105,7 @@ fn a_static_that_may_change_is_rejected() {
         "macro_rules! m { ($T:ty) => { static X: $T = x(); } }",
         "static X: M!() = x();",
         "static X: &dyn T = &COUNT;",
+        "struct Odd<const N: usize = { struct A; 1 }>(AtomicU64); static X: Odd = x();",
     ] {
         assert_eq!(rules_broken_by(shared), [Rule::Statics], "{shared}");
     }
@@ -192,4 +194,96 @@ fn files_are_searched_together() {
     let findings = search(&files.map(|(file, text)| (file.to_owned(), text.to_owned())).into());
     let findings: Vec<String> = findings.iter().map(Finding::to_string).collect();
     assert_eq!(findings, ["b.rs:1: io::stdin reads or writes files: use labrt::Persister (files)"]);
+}
+
+#[test]
+fn harmless_names_of_std_are_allowed() {
+    let source = "
+        use std::{assert_matches, debug_assert_matches, io::{SeekFrom, sink}};
+        static TERMS: std::range::Range<u64> = std::cfg_select! { _ => first_terms() };
+    ";
+    assert_eq!(findings(source), []);
+}
+
+/// `middle`, inside `depth` pairs of `open` and `close`.
+fn nested(open: &str, middle: &str, close: &str, depth: usize) -> String {
+    [&open.repeat(depth), middle, &close.repeat(depth)].concat()
+}
+
+#[test]
+fn code_is_searched_up_to_the_limit_of_nesting() {
+    assert_eq!(broken_rules(&nested("(", "unsafe", ")", MAX_NESTED_BRACKETS)), [Rule::Unsafe]);
+
+    let refused = findings(&nested("(\n", "unsafe", ")", MAX_NESTED_BRACKETS + 1));
+    assert_eq!(
+        Vec::from_iter(refused.iter().map(Finding::to_string)),
+        ["f.rs:257: code in more than 256 nested brackets is beyond what the grader reads: split \
+          it up (nesting)"]
+    );
+}
+
+#[test]
+fn every_kind_of_deep_nesting_is_refused() {
+    const DEPTH: usize = 20_000;
+    for (open, middle, close) in [
+        ("(", "1", ")"),
+        ("[", "1", "]"),
+        ("mod a {", "", "}"),
+        ("std::{", "fmt", "}"),
+        ("struct A(", "", ");"),
+        ("Vec<", "u8", ">"),
+        ("Map<u8, ", "u8", ">"),
+        ("-", "1", ""),
+        ("&", "1", ""),
+        ("|| ", "1", ""),
+        ("|a, b| ", "1", ""),
+        ("fn() -> ", "u8", ""),
+        ("", "1", " + 1"),
+        ("", "{ 1 }", " + { 1 }"),
+        ("", "a", ".b()"),
+        ("std::", "fmt", ""),
+        ("if a {} else ", "{}", ""),
+        ("a", "", ""),
+    ] {
+        let source = nested(open, middle, close, DEPTH);
+        assert_eq!(broken_rules(&source), [Rule::Nesting], "{open}{middle}{close}");
+    }
+
+    // Strings with a path are searched too.
+    let in_string = format!("\"a::{}\"", nested("(", "", ")", DEPTH));
+    assert_eq!(broken_rules(&in_string), [Rule::Nesting]);
+    let quote = |text, hashes| format!("r{0}\"a::b({text})\"{0}", "#".repeat(hashes));
+    assert_eq!(broken_rules(&(0..200).fold(String::new(), quote)), [Rule::Nesting]);
+}
+
+#[test]
+fn long_lists_are_not_taken_for_nesting() {
+    for item in [
+        "1 << 3, ",
+        "Vec::<u8>::new(), ",
+        "field: Map<u8, fn() -> u8>, ",
+        "A | B if a < b => |c, d| c, ",
+        "A | B, ",
+        "(a, b) => {} ",
+        "-1 => {} ",
+        "let a = b < c; ",
+        "fn f<T>() {} ",
+        "if a < b {} ",
+        "/// A line.\n",
+    ] {
+        assert_eq!(findings(&item.repeat(MAX_CHAIN_TOKENS)), [], "{item}");
+    }
+}
+
+/// If each declaration or path were read to the end of the file, this test would take hours.
+#[test]
+fn repeated_declarations_are_searched_in_linear_time() {
+    const COUNT: usize = 20_000;
+    assert_eq!(findings(&"struct A, ".repeat(COUNT)), []);
+    assert_eq!(broken_rules(&("static A: u8, ".repeat(COUNT) + "= 1")), [Rule::Statics]);
+
+    let link = |n: usize| format!("type Type{} = Type{n}; static A: Type{n} = a;", n + 1);
+    let chain: String = (0..COUNT).map(link).collect();
+    assert_eq!(findings(&format!("type Type0 = u8; {chain}")), []);
+    assert_eq!(broken_rules(&format!("type Type0 = Cell; {chain}")), [Rule::Statics]);
 }

@@ -12,6 +12,10 @@ pub(super) const UNKNOWN: &str = "?";
 /// The last segment of a path that is imported under another name, as in `use std::io as i`.
 pub(super) const RENAMED: &str = "as";
 
+/// The rules depend only on this many segments of a path, as in `io::self::stdin`. Reading no more
+/// keeps the time for a chain of paths in proportion to its length.
+const MAX_SEGMENTS: usize = 3;
+
 pub(super) fn is_punct(tokens: &[TokenTree], position: usize, sign: char) -> bool {
     matches!(tokens.get(position), Some(TokenTree::Punct(punct)) if punct.as_char() == sign)
 }
@@ -28,6 +32,15 @@ pub(super) fn is_word(tokens: &[TokenTree], position: usize, word: &str) -> bool
 /// Whether `::` begins at `position`.
 pub(super) fn is_path_separator(tokens: &[TokenTree], position: usize) -> bool {
     is_punct(tokens, position, ':') && is_punct(tokens, position + 1, ':')
+}
+
+/// Whether the declaration of a type or a static begins at `position`, as in `struct Name`.
+pub(super) fn begins_declaration(tokens: &[TokenTree], position: usize) -> bool {
+    let Some([TokenTree::Ident(keyword), TokenTree::Ident(_), ..]) = tokens.get(position..) else {
+        return false;
+    };
+    let is_lifetime = follows_punct(tokens, position, '\'');
+    !is_lifetime && ["struct", "enum", "union", "type", "static"].contains(&&*plain_name(keyword))
 }
 
 /// The position of the first `sign` outside of brackets.
@@ -64,6 +77,7 @@ pub(super) fn paths_after(tokens: &[TokenTree], position: usize) -> Vec<Vec<Stri
 /// Adds the paths that begin with `segments` and continue with the tokens `rest`.
 fn collect_paths(mut rest: &[TokenTree], mut segments: Vec<String>, paths: &mut Vec<Vec<String>>) {
     while is_path_separator(rest, 0)
+        && segments.len() < MAX_SEGMENTS
         && let [_, _, next, after @ ..] = rest
     {
         if let Some(list) = tokens_in_braces(next) {
