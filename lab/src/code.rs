@@ -25,8 +25,10 @@ use includes::included_files;
 const SETTINGS: [&str; 4] =
     ["Cargo.toml", "Cargo.lock", ".cargo/config.toml", "rust-toolchain.toml"];
 
-/// The further folders from which the grader makes its handout. Every file in them is a source.
-const HANDOUT_FOLDERS: [&str; 3] = ["lab/handout/data", "solutions/raft", "solutions/kvraft"];
+/// The folders outside of any package from which the grader makes its handout.
+const HANDOUT_FOLDERS: [&str; 2] = [HANDOUT_DATA, "solutions"];
+/// Every file in this one is a source.
+const HANDOUT_DATA: &str = "lab/handout/data";
 
 const CODE_ENDINGS: [&str; 3] = [".rs", ".toml", ".proto"];
 
@@ -101,8 +103,8 @@ impl Sources {
             return;
         }
 
-        let has_only_sources = name.split('/').any(|part| part == "tests")
-            || HANDOUT_FOLDERS.iter().any(|handout_folder| name.starts_with(handout_folder));
+        let has_only_sources =
+            name.split('/').any(|part| part == "tests") || name.starts_with(HANDOUT_DATA);
         for entry in visible_entries(&folder) {
             let path = folder.join(&entry);
             let entry_name = format!("{name}/{entry}");

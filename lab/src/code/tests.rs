@@ -58,6 +58,8 @@ fn an_edit_of_any_source_changes_the_version() {
         "labs/Cargo.lock",
         "labs/.cargo/config.toml",
         "labs/solutions/raft/src/raft.rs",
+        "labs/solutions/rsm/src/lib.rs",
+        "labs/solutions/shardkv/src/group.rs",
         "labs/fork/src/lib.rs",
         "outside/src/lib.rs",
     ] {
@@ -74,6 +76,7 @@ fn a_copy_with_submissions_reports_and_builds_has_the_same_version() {
     copy.add_package("labs/mailed/ada/one");
     for file in [
         "labs/term.toml",
+        "labs/solutions/README.md",
         "labs/one/sweep/part-1-of-2.json",
         "labs/one/build/CACHEDIR.TAG",
         "labs/one/build/generated.rs",
