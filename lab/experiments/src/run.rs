@@ -15,9 +15,6 @@ use crate::list::{Experiment, LabTest};
 use crate::story::{self, Story};
 use crate::workspace::{SCENES, Workspace};
 
-/// Settings in the user's environment that would make a run differ from the one in the book.
-const IGNORED_VARIABLES: [&str; 4] = ["LAB_DISK", "LAB_FINE", "LAB_LOAD", "LAB_RULES"];
-
 /// Any seed would do, because a scene leaves nothing to chance.
 const SCENE_SEED: &str = "1";
 
@@ -125,7 +122,7 @@ fn switch(experiment: &Experiment, workspace: &Workspace, code: Code) -> EnvVar 
 
 /// Hides the user's settings from a test, and gives it `variable` and a directory for its files.
 fn set_environment(command: &mut Command, variable: EnvVar, runs: &Path) {
-    for name in IGNORED_VARIABLES {
+    for name in handout::RUN_VARIABLES {
         command.env_remove(name);
     }
     command.env(variable.name, variable.value).env("LAB_RUNS", runs);

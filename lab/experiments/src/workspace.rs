@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
-use handout::File;
 use handout::edits::Edit;
 use handout::plant::{locate, plant};
-use lab::binaries::{Built, Selection, Test, absolute, cargo, mark_versions};
+use handout::{File, IsolatedBuild};
+use lab::binaries::{Built, Selection, Test, absolute, mark_versions};
 
 use crate::diff;
 use crate::list::Experiment;
@@ -106,8 +106,8 @@ impl Workspace {
         // packages need versions of their own, or cargo would confuse them with the originals.
         mark_versions(&copy, "experiments")?;
 
-        let mut command = build_command(&files, packages);
-        command.current_dir(&copy).env("CARGO_TARGET_DIR", &target);
+        let build = IsolatedBuild { root, copy: &copy, target: &target };
+        let command = build_command(build, &files, packages)?;
 
         let switches = all.iter().map(|experiment| experiment.name.clone()).collect();
         let built = Built::by(command)?;
@@ -141,19 +141,24 @@ impl Workspace {
 }
 
 /// The command that builds the scenes and the lab tests of `packages`, in a workspace of `files`.
-fn build_command(files: &Files, packages: &BTreeSet<String>) -> Command {
-    let mut command = cargo();
-    command.args(["test", "--no-run", "--test", "lab"]);
+fn build_command(
+    build: IsolatedBuild,
+    files: &Files,
+    packages: &BTreeSet<String>,
+) -> Result<Command> {
+    let mut command = build.cargo("test")?;
+    command.args(["--no-run", "--test", "lab"]);
     command.arg("--message-format=json-render-diagnostics");
     for package in packages.iter().map(String::as_str).chain([SCENES]) {
         command.args(["--package", package]);
     }
-    for package in files.iter().filter_map(|(path, file)| package_of(path, file)) {
+    let manifests = files.iter().filter(|(path, _)| path.ends_with("Cargo.toml"));
+    for package in manifests.filter_map(|(_, file)| handout::package_name(file.text())) {
         for setting in PROFILE_SETTINGS {
             command.arg(format!("--config=profile.test.package.{package}.{setting}"));
         }
     }
-    command
+    Ok(command)
 }
 
 /// The files with the changes of all experiments. If the reader has edited the lines that an
@@ -250,15 +255,6 @@ fn list_scenes_as_member(files: &mut Files) -> Result<()> {
 
 fn read(path: &Path) -> Result<Vec<u8>> {
     fs::read(path).with_context(|| path.display().to_string())
-}
-
-/// The name of the package, if the file is its manifest.
-fn package_of<'a>(path: &Path, file: &'a File) -> Option<&'a str> {
-    if !path.ends_with("Cargo.toml") {
-        return None;
-    }
-    let (_, package) = file.text().split_once("[package]")?;
-    package.lines().find_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'))
 }
 
 #[cfg(test)]

@@ -1,9 +1,12 @@
 //! Runs git and cargo in the folder of a handout, to give learners a clean repository.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, bail};
+
+use crate::amendments::{CHECKSUMS, Checksums};
 
 /// The author of commits that hand out or correct the labs.
 pub(crate) const AUTHOR: &str = "labs@localhost";
@@ -61,11 +64,21 @@ pub(crate) fn init_and_commit(out: &Path) -> Result<()> {
     let git_in_new_repository = |args: &[&str]| {
         let mut command = git_command(AUTHOR);
         command.arg("--git-dir=.git");
-        run(command, out, args).map(drop)
+        run(command, out, args)
     };
     // Without `--force`, a global ignore file could leave out `.cargo/` or `Cargo.lock`.
     git_in_new_repository(&["add", "--all", "--force"])?;
-    git_in_new_repository(&["commit", "--quiet", "--message=The labs, as they were handed out"])
+    let checksums = staged_checksums(git_in_new_repository)?;
+    fs::write(out.join(CHECKSUMS), checksums.to_record()).context(CHECKSUMS)?;
+    git_in_new_repository(&["add", "--force", CHECKSUMS])?;
+    git_in_new_repository(&["commit", "--quiet", "--message=The labs, as they were handed out"])?;
+    Ok(())
+}
+
+/// The checksums of the files that have been added for the next commit.
+pub(crate) fn staged_checksums(git: impl Fn(&[&str]) -> Result<String>) -> Result<Checksums> {
+    let tree = git(&["write-tree"])?;
+    Ok(Checksums::from_listing(&git(&["ls-tree", "-r", "-z", tree.trim()])?))
 }
 
 /// Removes from `Cargo.lock` what only this repository needs. Otherwise cargo does so at the first

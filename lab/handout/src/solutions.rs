@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 
 use crate::cuts::Cuts;
+use crate::isolation;
 use crate::parts::{names, read_labs};
 use crate::plan::{Asked, File, Plan, Track, lies_in};
 use crate::sources::tracked;
@@ -24,9 +25,12 @@ include lab/commands.mk
 
 # Reports name this directory, because in the project their commands would test the libraries.
 LAB_MAKE = make -s -C $(call quote,$(CURDIR))
-# The project's crates have the same names, and must not share a build with these.
-unexport CARGO_TARGET_DIR
+cargo-lab := . .cargo/environment && $(cargo-lab)
 ";
+
+/// The script that both Makefiles run before cargo. The project's crates have the same names as
+/// those in `target/solutions`, and must not share a build with them.
+const ENVIRONMENT: &str = ".cargo/environment";
 
 /// The source files of the model solutions, by their paths in a handout.
 pub fn files(root: &Path) -> Result<BTreeMap<PathBuf, File>> {
@@ -74,6 +78,8 @@ pub fn write() -> Result<()> {
     let mut files = in_handout(&root)?;
     let makefile = files.get_mut(Path::new("Makefile")).context("the handout has no Makefile")?;
     makefile.bytes = MAKEFILE.into();
+    let script = isolation::shell_commands(&isolation::environment());
+    files.insert(ENVIRONMENT.into(), File { source: file!().into(), bytes: script.into() });
     write_linked(&root, files)
 }
 

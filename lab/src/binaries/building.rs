@@ -8,7 +8,6 @@
 //! ```
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, bail};
@@ -66,12 +65,10 @@ impl Selection {
         self.command(profile, purpose == Purpose::Sweep, whole_workspace)
     }
 
-    /// Builds the lab tests of all packages in the workspace at `folder`. Other workspaces can use
-    /// the same `target` folder, if this one has [marked versions](super::mark_versions).
-    pub fn build_labs_with(&self, profile: &str, folder: &Path, target: &Path) -> Result<Built> {
-        let mut command = cargo();
-        command.current_dir(folder).env("CARGO_TARGET_DIR", target);
-        command.args(["test", "--quiet", "--no-run", "--profile", profile, "--test", "lab*"]);
+    /// Builds the lab tests of these packages in another workspace, for which `command` is
+    /// `cargo test`.
+    pub fn build_labs_with(&self, profile: &str, mut command: Command) -> Result<Built> {
+        command.args(["--quiet", "--no-run", "--profile", profile, "--test", "lab*"]);
         command.arg("--message-format=json-render-diagnostics").args(self.package_options());
         command.args(self.allocator_option(profile));
         Built::by(command)

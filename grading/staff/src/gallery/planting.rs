@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
+use handout::IsolatedBuild;
 use lab::binaries::{OPTIMISED, Selection, Test, mark_versions};
 
 use super::bugs::{self, Bug, Kind};
@@ -99,7 +100,8 @@ pub fn plant_with_profile(
     let packages: BTreeSet<String> =
         chosen.iter().flat_map(|&number| bugs[number].tests.clone()).collect();
     let selection = Selection::Packages(packages.into_iter().collect());
-    let built = selection.build_labs_with(profile, &copy, &root.join("target"))?;
+    let build = IsolatedBuild { root, copy: &copy, target: &root.join("target") };
+    let built = selection.build_labs_with(profile, build.cargo("test")?)?;
     let for_sweep = true;
     let mut tests = selection.tests(&built.binaries, None, for_sweep)?;
     tests.retain(|test| !measures_limit(test));

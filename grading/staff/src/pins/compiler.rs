@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use lab::binaries::{cargo, mark_versions};
+use handout::IsolatedBuild;
+use lab::binaries::mark_versions;
 
 use super::Files;
 
@@ -38,17 +39,14 @@ impl CompileError {
 }
 
 /// The packages that contain the `changed` files.
-pub fn packages_of<'a>(
-    files: &'a Files,
-    changed: impl Iterator<Item = &'a Path>,
-) -> BTreeSet<&'a str> {
+pub fn packages_of<'a>(files: &Files, changed: impl Iterator<Item = &'a Path>) -> BTreeSet<String> {
     let package_of = |path: &Path| {
         let manifest = path.ancestors().find_map(|folder| files.get(&folder.join("Cargo.toml")))?;
-        manifest.text().lines().find_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'))
+        handout::package_name(manifest.text())
     };
     // With runner, the dependencies get the features of the whole workspace, and so are not checked
     // again for each set of packages.
-    changed.filter_map(package_of).chain(["runner"]).collect()
+    changed.filter_map(package_of).chain(["runner".to_owned()]).collect()
 }
 
 /// Writes `files` to `target/NAME`, and type-checks the libraries of these packages. All handouts
@@ -57,16 +55,15 @@ pub fn type_check(
     root: &Path,
     name: &str,
     files: &Files,
-    packages: &BTreeSet<&str>,
+    packages: &BTreeSet<String>,
 ) -> Result<Vec<CompileError>> {
     let target = root.join("target");
     let tree = target.join(name);
     handout::write_tree(files, &tree)?;
     mark_versions(&tree, name)?;
 
-    let mut command = cargo();
-    command.current_dir(&tree).env("CARGO_TARGET_DIR", &target);
-    command.args(["check", "--quiet", "--keep-going", "--color=never", "--message-format=short"]);
+    let mut command = IsolatedBuild { root, copy: &tree, target: &target }.cargo("check")?;
+    command.args(["--quiet", "--keep-going", "--color=never", "--message-format=short"]);
     command.args(packages.iter().flat_map(|package| ["--package", package]));
     let checked = command.output().context("cannot start cargo")?;
 

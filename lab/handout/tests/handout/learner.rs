@@ -56,6 +56,12 @@ impl Repository {
         self.git(&[identity, &["commit", "--quiet", "--message=x"], options].concat());
     }
 
+    /// Makes the files as they are now those of an earlier release, which recorded no checksums.
+    fn pretend_generated(&self) {
+        fs::remove_file(self.folder.join(handout::CHECKSUMS)).unwrap();
+        self.commit_all(&GENERATOR, &["--amend"]);
+    }
+
     /// Runs the `git … >correction.patch` that an update has suggested, and returns the patch.
     fn suggested_patch(&self, update_output: &str) -> String {
         let (_, command) = update_output.split_once("run: git ").unwrap();
@@ -137,12 +143,12 @@ fn a_handout_takes_corrections() {
     repo.generate(&options);
 
     // Make the first commit that of an earlier release, with a wrong test, a file too many, and a
-    // file too few. Amending keeps its author.
+    // file too few.
     let test = repo.read("raft/tests/lab/election_3a.rs");
     repo.write("raft/tests/lab/election_3a.rs", "// wrong");
     repo.write("old.png", "\0");
     fs::remove_file(repo.folder.join("clippy.toml")).unwrap();
-    repo.commit_all(&LEARNER, &["--amend"]);
+    repo.pretend_generated();
 
     // The learner writes some code, and the staff add a file.
     repo.write("raft/src/raft.rs", "// mine");
@@ -174,6 +180,125 @@ fn a_handout_takes_corrections() {
     repo.remove();
 }
 
+const WITHHELD: &str = "docs/how-it-works/8-exactly-once.md";
+const WRONG_TEST: &str = "raft/tests/lab/election_3a.rs";
+
+/// Withholds a chapter, adds a page and edits the README, all in the handout's own commit.
+fn amend(repo: &Repository) {
+    fs::remove_file(repo.folder.join(WITHHELD)).unwrap();
+    repo.write("COURSE.md", "ours");
+    repo.write("README.md", "See COURSE.md.");
+    repo.commit_all(&LEARNER, &["--amend"]);
+}
+
+#[track_caller]
+fn assert_amended_and_corrected(repo: &Repository) {
+    assert_eq!([repo.read("COURSE.md"), repo.read("README.md")], ["ours", "See COURSE.md."]);
+    assert_eq!(repo.git(&["log", "--full-history", "--", WITHHELD]), "");
+    assert!(repo.read(WRONG_TEST).contains("initial_election_3a"));
+    assert_eq!(repo.git(&["status", "--porcelain"]), "");
+}
+
+#[test]
+fn amendments_survive_a_correction() {
+    if git::is_missing() {
+        return;
+    }
+    let repo = Repository::new("amended");
+    repo.generate(&["--labs", "3", "--solved", "2"]);
+
+    // An amendment alone is no reason for a commit, even if git has forgotten the original.
+    amend(&repo);
+    repo.git(&["reflog", "expire", "--expire=now", "--all"]);
+    assert!(repo.update(&[]).contains("up to date"));
+
+    // In an earlier release, a test was wrong, and the README and the chapter were different.
+    repo.write(WRONG_TEST, "// wrong");
+    let wrong_hash = repo.git(&["hash-object", WRONG_TEST]);
+    let earlier = |line: &str| match line.split_once(' ') {
+        Some((_, path @ (WRONG_TEST | WITHHELD | "README.md"))) => {
+            format!("{wrong_hash:.12} {path}\n")
+        }
+        _ => format!("{line}\n"),
+    };
+    let record: String = repo.read(handout::CHECKSUMS).lines().map(earlier).collect();
+    repo.write(handout::CHECKSUMS, &record);
+    repo.commit_all(&LEARNER, &["--amend"]);
+
+    let printed = repo.update(&[]);
+    assert_amended_and_corrected(&repo);
+    assert!(printed.contains("README.md stays as you have amended it"), "{printed}");
+    assert!(!printed.contains(WITHHELD) && !printed.contains("COURSE.md"), "{printed}");
+
+    // The next update starts from a commit that nobody has amended.
+    assert!(repo.update(&[]).contains("up to date"));
+    repo.remove();
+}
+
+/// Handouts up to release 0.2.0 have no checksums, so only git's reflog can tell what was amended.
+#[test]
+fn an_amended_handout_without_checksums_is_corrected_or_refused() {
+    const GUIDE: &str = "docs/testing/simulator-rules.md";
+    if git::is_missing() {
+        return;
+    }
+    let repo = Repository::new("amended-without-checksums");
+    repo.generate(&["--labs", "3", "--solved", "2"]);
+    let guide = repo.read(GUIDE);
+    repo.write(GUIDE, &format!("Wrong.\n{guide}"));
+    repo.write(WRONG_TEST, "// wrong");
+    fs::remove_file(repo.folder.join("clippy.toml")).unwrap();
+    repo.pretend_generated();
+    repo.git(&["reflog", "expire", "--expire=now", "--all"]);
+    repo.write(GUIDE, &format!("Wrong.\n{guide}Ours.\n"));
+    amend(&repo);
+
+    let clone = Repository::new("amended-without-reflog");
+    repo.git(&["clone", "--quiet", ".", clone.folder.to_str().unwrap()]);
+    let output = clone.handout("--update", &[]).output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && error.contains("could undo your changes"), "{output:?}");
+    assert_eq!(clone.git(&["rev-parse", "HEAD"]), repo.git(&["rev-parse", "HEAD"]));
+
+    let printed = repo.update(&[]);
+    assert_amended_and_corrected(&repo);
+    assert!(printed.contains("clippy.toml is new. Check whether"), "{printed}");
+    assert_eq!(repo.read(GUIDE), format!("{guide}Ours.\n"));
+    assert!(repo.update(&[]).contains("up to date"));
+    repo.remove();
+    clone.remove();
+}
+
+#[test]
+fn the_release_of_a_handout_changes_only_with_its_code() {
+    let root = handout::root().unwrap();
+    let copy = tempfile::tempdir().unwrap();
+    let read = |name: String| (name.clone(), handout::read_source(&root, &name).unwrap());
+    handout::write(handout::tracked(&root).unwrap().into_iter().map(read), copy.path()).unwrap();
+    let release_after_edit = |name: &str| {
+        let text = fs::read_to_string(copy.path().join(name)).unwrap_or_default();
+        handout::write([(name, text + "\n")], copy.path()).unwrap();
+        handout::release(copy.path()).unwrap()
+    };
+
+    let mut before = handout::release(&root).unwrap();
+    for name in [WITHHELD, "grading/raft.toml", "cluster/kvd/src/main.rs", "inbox/ada/raft.rs"] {
+        assert_eq!(release_after_edit(name), before, "{name}");
+    }
+    for name in [
+        WRONG_TEST,
+        "solutions/rsm/src/reader.rs",
+        "solutions/kvraft/src/versioned/clerk.rs",
+        "solutions/shardkv/src/group.rs",
+        "labrt/src/lib.rs",
+        "lab/handout/data/raft.cuts",
+    ] {
+        let after = release_after_edit(name);
+        assert_ne!(after, before, "{name}");
+        before = after;
+    }
+}
+
 /// Learners may edit the given Raft and the stubs, and both can have mistakes of ours.
 #[test]
 fn a_correction_reaches_the_learners_files_and_keeps_their_edits() {
@@ -192,7 +317,7 @@ fn a_correction_reaches_the_learners_files_and_keeps_their_edits() {
     for file in [UNTOUCHED, EDITED, REWRITTEN, DELETED] {
         repo.write(file, &format!("// wrong\n{}", repo.read(file)));
     }
-    repo.commit_all(&LEARNER, &["--amend"]);
+    repo.pretend_generated();
 
     // Work that is not committed stops the update.
     let edited = repo.read(EDITED) + "// mine\n";
@@ -228,7 +353,7 @@ fn another_rsm_is_replaced_only_if_learners_do_not_write_in_it() {
         let repo = Repository::new("with-old-rsm");
         repo.generate(options);
         repo.write(OLD_FILE, "// given");
-        repo.commit_all(&LEARNER, &["--amend"]);
+        repo.pretend_generated();
         repo.write(edited, "// mine");
         repo.commit_all(&LEARNER, &[]);
         repo
@@ -266,7 +391,7 @@ fn a_handout_without_a_record_of_its_options_is_updated_with_the_same_ones() {
         repo.generate(&Vec::from_iter(options.split(' ')));
         let original = repo.git(&["rev-parse", "HEAD"]);
         repo.git(&["rm", "--quiet", handout::ORIGIN]);
-        repo.commit_all(&LEARNER, &["--amend"]);
+        repo.pretend_generated();
 
         repo.update(&[]);
         assert_eq!(repo.git(&["diff", "--stat", original.trim(), "HEAD"]), "", "{options}");
@@ -300,7 +425,7 @@ fn a_correction_adds_the_make_commands_and_keeps_every_makefile() {
     staff.generate(&options);
     assert_forwards(&staff);
     staff.git(&["rm", "--quiet", "Makefile", "lab/commands.mk"]);
-    staff.commit_all(&LEARNER, &["--amend"]);
+    staff.pretend_generated();
 
     // Two learners write a Makefile, and one of them commits it.
     let [pulling, patching] = ["pulling", "patching"].map(Repository::new);

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use lab::binaries::{Built, QUICK, Selection, Test, cargo, mark_versions};
+use handout::IsolatedBuild;
+use lab::binaries::{Built, QUICK, Selection, Test, mark_versions};
 
 use super::generate::{self, Mutant, UNSKIPPABLE};
 use super::switch;
@@ -187,10 +188,9 @@ pub fn insert_mutants(
 /// Builds the tests of the copy, in the target directory of the workspace at `root`.
 pub fn build(root: &Path, copy: &Path, code: Code) -> Result<Built> {
     let all: Vec<&str> = code.units().iter().map(|unit| unit.tested_by).collect();
-    let mut command = cargo();
-    command.current_dir(copy).env("CARGO_TARGET_DIR", root.join("target"));
+    let mut command = IsolatedBuild { root, copy, target: &root.join("target") }.cargo("test")?;
     // Most mutants fail their first test, so optimising the tests would take longer than it saves.
-    command.args(["test", "--quiet", "--no-run", "--profile", QUICK]);
+    command.args(["--quiet", "--no-run", "--profile", QUICK]);
     command.args(Selection::parse("", &all.join(","))?.package_options());
     command.args(if code == Code::Solutions { &["--test", "lab"][..] } else { &["--tests"] });
     command.arg("--message-format=json-render-diagnostics");
