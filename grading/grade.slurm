@@ -3,6 +3,7 @@
 # that all nodes share and that has file locks:
 #
 #   cargo build --package staff
+#   umask 077    # the logs have grades
 #   sbatch --array=1-16 grading/grade.slurm --points grading/raft.toml --term term.toml \
 #       --secret @key --submission inbox/* --out results/lab3
 #

@@ -33,8 +33,8 @@ impl Key {
         let key = key.trim_ascii().to_vec();
         if key.len() < MIN_KEY_BYTES {
             bail!(
-                "{path}: a key needs at least {MIN_KEY_BYTES} bytes; create one with \
-                 openssl rand -hex 32"
+                "{path}: a key needs at least {MIN_KEY_BYTES} bytes; create one in a new file with \
+                 (umask 077 && set -C && openssl rand -hex 32 >FILE)"
             );
         }
 

@@ -12,16 +12,20 @@ use crate::text;
 /// - with `full`, every build fails;
 /// - with `missing`, downloads fail until it is run without `--offline`.
 ///
+/// It also fails if it sees one of the user's settings.
+///
 /// Without a fault, it rejects every submission and accepts the bare handout. It then names itself
 /// as the only test program, which is why it answers `--list`.
 const CARGO: &str = r#"#!/bin/sh
 here=${0%/*}
 case $* in *--list*) echo "reliable_put_2: test"; exit ;; esac
 
+for word; do case $word in */Cargo.toml) cd "${word%/*}" ;; esac; done
 fail() { echo "error: $1" >&2; exit 101; }
 if [ -e "$here/full" ]; then fail "No space left on device"; fi
 case $* in *--offline*) ;; *) rm -f "$here/missing" ;; esac
 if [ -e "$here/missing" ]; then fail "failed to download"; fi
+if [ "${CARGO_BUILD_WARNINGS-}" = deny ]; then fail "warnings are denied"; fi
 if grep -q "the student's" kvsrv/src/server.rs; then fail "the student's"; fi
 
 cat <<END
@@ -52,7 +56,8 @@ fn grade(course: &Course, expected_code: i32) -> String {
         "--points @/grade.toml --secret @@/key --submission @/in/* --out @/out \
          --build @/build --new --sandbox none",
     );
-    let output = command.env("CARGO", course.path("cargo")).output().unwrap();
+    command.env("CARGO", course.path("cargo")).env("CARGO_BUILD_WARNINGS", "deny");
+    let output = command.output().unwrap();
     assert_eq!(output.status.code(), Some(expected_code), "{}", text(&output));
     text(&output)
 }

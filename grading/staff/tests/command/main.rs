@@ -46,11 +46,15 @@ mod random_histories;
 #[cfg(unix)]
 mod regraded;
 #[cfg(unix)]
+mod releases;
+#[cfg(unix)]
 mod repository;
 #[cfg(unix)]
 mod sequences;
 #[cfg(unix)]
 mod teams;
+#[cfg(unix)]
+mod uploads;
 mod workspace;
 
 use std::process::{Command, Output};

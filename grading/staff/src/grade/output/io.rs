@@ -1,14 +1,39 @@
 //! Writes to terminals and files safely.
 
-use std::fs::Permissions;
+use std::fs::{self, Permissions};
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
+use rustix::fs::{Mode, RawMode};
 
 /// The permissions of any new file, before the umask. A temporary file would be private.
 const USUAL_MODE: u32 = 0o666;
+
+/// Hides all files that this process and its children create from other users, because they have
+/// grades, secret seeds and the students' code. See [`hidden_bits`] for a shared folder.
+pub fn keep_new_files_private(results: &Path) {
+    let mode = results.metadata().map_or(0, |metadata| metadata.permissions().mode());
+    rustix::process::umask(Mode::from_bits_truncate(hidden_bits(mode) as RawMode));
+}
+
+/// Hides an existing file or folder from other users, if it is ours to change.
+pub fn make_private(path: &Path) {
+    let Ok(metadata) = path.metadata() else { return };
+    let mode = metadata.permissions().mode();
+    // A key may also come from a pipe or a terminal.
+    if (metadata.is_file() || metadata.is_dir()) && mode & hidden_bits(mode) != 0 {
+        let _ = fs::set_permissions(path, Permissions::from_mode(mode & !hidden_bits(mode)));
+    }
+}
+
+/// The permissions to withhold. If the group may write to something with this `mode`, then several
+/// members of the staff share it, and keep their access.
+fn hidden_bits(mode: u32) -> u32 {
+    const GROUP_MAY_WRITE: u32 = 0o020;
+    if mode & GROUP_MAY_WRITE == 0 { 0o077 } else { 0o007 }
+}
 
 /// Replaces control characters, with which a submission could send escape sequences to a terminal.
 pub fn printable(text: &str) -> String {
@@ -28,8 +53,6 @@ pub fn write_atomically(path: &Path, text: &str) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
 
     /// Several members of the staff share a folder of results.

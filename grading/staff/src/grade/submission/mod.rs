@@ -105,7 +105,7 @@ impl Grader {
         let contenders: Vec<Contender> = candidates
             .into_iter()
             .map(|candidate| self.check_rules(candidate, common, task.tree))
-            .collect();
+            .collect::<Result<_>>()?;
         let mut preliminary = task.preliminary_report(&contenders);
 
         if let Some(previous) = self.results.counted.get(task.name) {
@@ -157,13 +157,17 @@ impl Grader {
     }
 
     /// Starts the report of a version from the `common` facts and the rules that its source breaks.
-    fn check_rules(&self, candidate: Candidate, common: &Report, tree: &Tree) -> Contender {
-        let Submission { findings, ignored, .. } = &candidate.submission;
+    fn check_rules(&self, candidate: Candidate, common: &Report, tree: &Tree) -> Result<Contender> {
+        let Submission { findings, ignored, handout_release, .. } = &candidate.submission;
+        // The saved files of `--again` lack the record of their handout.
+        let handout_release = handout_release.as_ref().unwrap_or(&common.handout_release);
         let is_rejected = findings.iter().any(|finding| self.grade_file.rejects(finding));
         let report = Report {
             state: candidate.state.clone(),
             sent: candidate.time.clone(),
             digest: candidate.submission.digest(),
+            handout_release: handout_release.clone(),
+            has_other_handout: !handout_release.is_empty() && handout_release != tree.release()?,
             findings: findings.clone(),
             ignored: ignored.clone(),
             replaced_solutions: tree.replaced_solutions(&candidate.submission),
@@ -171,7 +175,7 @@ impl Grader {
             status: if is_rejected { Status::Rejected } else { Status::Unfinished },
             ..common.clone()
         };
-        Contender { candidate, report }
+        Ok(Contender { candidate, report })
     }
 }
 

@@ -63,6 +63,7 @@ impl Grader {
             late_days: previous.late_days,
             late_cost: previous.late_cost,
             upload: previous.upload,
+            handout_release: previous.handout_release,
             sent: previous.sent,
             platform_late_s: previous.platform_late_s,
             versions: previous.versions,

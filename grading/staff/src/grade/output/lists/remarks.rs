@@ -57,6 +57,7 @@ impl Lists<'_> {
             remarks.extend(mixed_grade_files(rows));
         }
         remarks.extend(mixed_releases(rows));
+        remarks.extend(other_handouts(rows));
         remarks.extend(self.above_the_maximum(rows));
         remarks
     }
@@ -277,6 +278,29 @@ fn mixed_releases(rows: &[Row]) -> Option<String> {
         "Graded by another release than the others, whose tests may differ: {names}. To treat all \
          alike, grade the class again without --new."
     ))
+}
+
+/// Reports the students who have worked with other tests or given code than the grader has.
+fn other_handouts(rows: &[Row]) -> Vec<String> {
+    let mut names_by_release: BTreeMap<&str, Vec<&String>> = BTreeMap::new();
+    for row in rows {
+        if let Some(report) = row.report().filter(|report| report.has_other_handout) {
+            names_by_release.entry(&report.handout_release).or_default().push(&row.member.name);
+        }
+    }
+
+    let remark = |(release, names): (&str, Vec<&String>)| {
+        // A student can write any text there.
+        let release = release.escape_debug().to_string();
+        format!(
+            "These students have a handout of release {release:.30}, and the grader is of another \
+             one, whose tests or given code differ: {}. Unless they have only missed a fix of \
+             yours, check out the commit that made their handout, and grade the class again \
+             without --new.",
+            join_names(names.into_iter())
+        )
+    };
+    names_by_release.into_iter().map(remark).collect()
 }
 
 pub(super) fn changed_grades(results: &Results) -> impl Iterator<Item = String> {

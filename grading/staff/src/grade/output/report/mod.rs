@@ -92,6 +92,10 @@ pub struct Report {
     pub digest: String,
     /// The version of this repository, and the hash of the `grade.toml`.
     pub release: String,
+    /// The release of the handout in which the student has worked; empty if it is unknown.
+    pub handout_release: String,
+    /// Whether the grader's handouts were of another release.
+    pub has_other_handout: bool,
     /// The track of the handout; empty in reports of earlier releases.
     pub track: String,
     /// What the settings were that the grade file left out.

@@ -27,6 +27,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 
 use super::by_hand::{self, Adjusted};
+use super::io::make_private;
 use super::report::{Report, Status};
 use crate::grade::lateness::arrival::Arrival;
 use crate::grade::lateness::due::Due;
@@ -73,6 +74,15 @@ impl Results {
         let mut results = Results { folder: folder.to_path_buf(), ..Results::default() };
         results.refresh()?;
         Ok(results)
+    }
+
+    /// Hides the results that earlier releases have left open to all users. The tables need no
+    /// help, because each command replaces them. The folder itself may have other uses.
+    pub fn make_private(&self) {
+        let files = [by_hand::FILE, "pseudonyms.csv"];
+        for name in self.counted.keys().map(String::as_str).chain(files) {
+            make_private(&self.folder.join(name));
+        }
     }
 
     /// Reads what other commands have graded in the meantime.

@@ -1,8 +1,8 @@
-//! The handout that a student has received, according to the two lists that came with it.
+//! The handout that a student has received, according to the records that came with it.
 //!
 //! It may have more labs than the grader's, or stem from another release, so that dozens of files
-//! differ although she has never touched them. She can edit the lists, so they decide only what her
-//! report mentions, and never what is graded.
+//! differ although she has never touched them. She can edit the records, so they decide only what
+//! her report mentions, and never what is graded.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -11,16 +11,17 @@ use flate2::Crc;
 use handout::Plan;
 use lab::rules::EDITABLE;
 
-use super::MAX_FILE_BYTES;
 use super::entries::{Entries, Entry};
 use super::root::Root;
 use super::text::decode;
+use super::{MAX_FILE_BYTES, MAX_TOML_BYTES};
 
 /// Has a line with the CRC-32 and the path of each given source and manifest.
 const PROVIDED: &str = ".cargo/provided.txt";
 
-/// The lines of both lists. A list that was not sent is empty.
+/// What the records say. A list that was not sent is empty.
 pub(super) struct Received {
+    pub release: Option<String>,
     editable: BTreeSet<String>,
     provided: BTreeSet<String>,
     /// Whether it is known to be another handout than the grader's.
@@ -35,7 +36,9 @@ impl Received {
 
         let ours = handout.files.get(Path::new(PROVIDED)).map(handout::File::text);
         let differs = !provided.is_empty() && ours != Some(&provided);
-        Received { editable: lines_of(&editable), provided: lines_of(&provided), differs }
+        let origin = read_list(handout::ORIGIN).filter(|text| text.len() as u64 <= MAX_TOML_BYTES);
+        let release = origin.and_then(|text| handout::recorded_release(&text));
+        Received { release, editable: lines_of(&editable), provided: lines_of(&provided), differs }
     }
 
     /// Whether the student's `editable.txt` has a file, or a folder above it.

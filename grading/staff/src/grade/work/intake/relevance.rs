@@ -4,13 +4,13 @@
 //! Every other file may have the student's work. Only the end of a path and the manifests around it
 //! decide, so the answer holds even if the grader takes the wrong folder for the project.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use handout::{Plan, lies_in};
+use handout::{Plan, lies_in, package_name};
 use lab::parts::PARTS;
 
-use super::MAX_FILE_BYTES;
+use super::MAX_TOML_BYTES;
 use super::entries::Entries;
 
 const MANIFEST: &str = "Cargo.toml";
@@ -25,13 +25,14 @@ pub(super) struct Relevance<'a> {
 
 impl<'a> Relevance<'a> {
     pub fn new(entries: &'a Entries, handout: &'a Plan) -> Relevance<'a> {
+        let graded_packages = graded_packages(handout);
         let mut is_graded_by_folder = BTreeMap::new();
         for (path, entry) in entries {
             if let Some(folder) = path.strip_suffix(MANIFEST)
-                && let Ok(bytes) = entry.read(MAX_FILE_BYTES)
+                && let Ok(bytes) = entry.read(MAX_TOML_BYTES)
                 && let Some(package) = package_name(&String::from_utf8_lossy(&bytes))
             {
-                is_graded_by_folder.insert(Path::new(folder), is_graded_package(package, handout));
+                is_graded_by_folder.insert(Path::new(folder), graded_packages.contains(&package));
             }
         }
         Relevance { handout, is_graded_by_folder }
@@ -75,14 +76,10 @@ fn is_test_or_example(path: &str) -> bool {
     below_src.any(|folder| ["tests", "examples", "benches"].contains(&folder))
 }
 
-fn is_graded_package(package: &str, handout: &Plan) -> bool {
-    let folders = handout.editable.iter().flat_map(|place| Path::new(place).ancestors());
-    let mut manifests = folders.filter_map(|folder| handout.files.get(&folder.join(MANIFEST)));
-    manifests.any(|manifest| package_name(manifest.text()) == Some(package))
-}
-
-/// Reads the name as cargo writes it. A full parser would be slow for 20 manifests a student.
-fn package_name(manifest: &str) -> Option<&str> {
-    let (_, package) = manifest.split_once("[package]")?;
-    package.lines().find_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'))
+/// The packages in which the assignment has files.
+fn graded_packages(handout: &Plan) -> BTreeSet<String> {
+    let folders: BTreeSet<&Path> =
+        handout.editable.iter().flat_map(|place| Path::new(place).ancestors()).collect();
+    let manifests = folders.iter().filter_map(|folder| handout.files.get(&folder.join(MANIFEST)));
+    manifests.filter_map(|manifest| package_name(manifest.text())).collect()
 }

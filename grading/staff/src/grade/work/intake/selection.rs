@@ -19,6 +19,8 @@ use super::{MAX_FILE_BYTES, Submission};
 
 /// The maximum size of all graded files together.
 const MAX_TOTAL_BYTES: u64 = 8 << 20;
+/// The maximum length of a graded file's path, which any file system accepts in our folders.
+const MAX_GRADED_PATH_BYTES: usize = 255;
 /// How many files a message names.
 const MAX_LISTED_FILES: usize = 5;
 
@@ -78,7 +80,8 @@ pub(super) fn select_graded_files(entries: &Entries, handout: &Plan) -> Result<S
     let root = Root::find(entries, &handout.editable)?.ok_or_else(|| no_graded_files(entries))?;
     let received = Received::read(entries, &root, handout);
 
-    let mut submission = Submission::default();
+    let mut submission =
+        Submission { handout_release: received.release.clone(), ..Submission::default() };
     let mut total_bytes = 0;
     let mut unused = UnusedFiles::default();
     for (sent_path, entry) in entries {
@@ -88,6 +91,7 @@ pub(super) fn select_graded_files(entries: &Entries, handout: &Plan) -> Result<S
         };
         match classify(&name, entry, handout, &received) {
             FileKind::Graded => {
+                check_can_be_written(&name, handout)?;
                 let text = read_graded_file(&name, entry, &mut total_bytes)?;
                 submission.files.insert(name, text);
             }
@@ -134,8 +138,8 @@ fn classify(name: &str, entry: &Entry, handout: &Plan, received: &Received) -> F
     if name == "GNUmakefile" {
         return FileKind::Given;
     }
-    // The record of a handout's options is not part of the grader's own handout.
-    if name == handout::ORIGIN {
+    // The records of how a handout was made are not part of the grader's own handout.
+    if name == handout::ORIGIN || name == handout::CHECKSUMS {
         return FileKind::Given;
     }
     match original {
@@ -159,6 +163,25 @@ fn check_has_code(submission: &Submission, entries: &Entries) -> Result<()> {
     if submission.files.values().all(|text| text.trim().is_empty()) {
         let names: Vec<&str> = submission.files.keys().map(String::as_str).collect();
         bail!("has only empty files: {}. Save them and send them again", names.join(", "));
+    }
+    Ok(())
+}
+
+/// Refuses a path to which the grader could not write, which would stop it for the whole class.
+fn check_can_be_written(name: &str, handout: &Plan) -> Result<()> {
+    if name.len() > MAX_GRADED_PATH_BYTES || name.contains(char::is_control) {
+        bail!(
+            "has a path with a control character or more than {MAX_GRADED_PATH_BYTES} bytes, \
+             {name:.100}. Rename that file"
+        );
+    }
+
+    // Such a folder could be in the way of a file, even in a later student's submission.
+    for folder in Path::new(name).ancestors().skip(1) {
+        let is_like_source = folder.to_string_lossy().to_lowercase().ends_with(".rs");
+        if is_like_source || handout.files.contains_key(folder) {
+            bail!("has a folder that is named like a file, {}. Rename it", folder.display());
+        }
     }
     Ok(())
 }

@@ -279,6 +279,15 @@ fn truncated_uploads_are_refused() {
     assert_refused(&tar[..within_first_file], "damaged", "Pack the folder again");
 }
 
+#[test]
+fn a_tar_header_is_not_read_without_end() {
+    let mut tar = tar::Builder::new(Vec::new());
+    let mut header = tar::Header::new_gnu();
+    header.set_size(0);
+    tar.append_data(&mut header, "a".repeat(2 << 20), &b""[..]).unwrap();
+    assert_refused(&tar.into_inner().unwrap(), "a header is too large", "Pack the folder again");
+}
+
 /// Each archive is also read intact, because padding and members must not count as damage.
 #[test]
 fn an_archive_with_a_flipped_bit_is_refused_or_read_exactly() {
