@@ -62,6 +62,35 @@ fn compressed_input_that_is_cut_off_or_has_trailing_bytes_is_an_error() {
 }
 
 #[test]
+fn compressed_input_that_is_cut_off_anywhere_is_refused_with_a_sentence() {
+    let gzip = gzipped(AWKWARD_VALUE);
+    let zstd = zstd_compressed(AWKWARD_VALUE);
+    let skippable = [0x5a, 0x2a, 0x4d, 0x18, 2, 0, 0, 0, 9, 9];
+    for (format, bytes) in [("gzip", &gzip[..]), ("zstd", &zstd), ("zstd", &skippable)] {
+        let expected =
+            format!("its {format} data is cut off or damaged; copy or compress it again");
+        // Fewer bytes than a magic number are not recognised as compressed.
+        for length in 4..bytes.len() {
+            assert_eq!(unpacked(&bytes[..length]).unwrap_err().to_string(), expected, "{length}");
+        }
+    }
+
+    // Here the cut is within the magic number of a second piece.
+    let error = unpacked(&[&gzip[..], &zstd[..2]].concat()).unwrap_err();
+    assert_eq!(error.to_string(), "its compressed data is cut off, or is followed by other bytes");
+}
+
+/// Each header has flags and the size of the window. The first also names dictionary 7.
+#[test]
+fn an_intact_zstd_frame_that_cannot_be_unpacked_is_not_called_damaged() {
+    for (header, need) in [(&[1, 0, 7][..], "a dictionary"), (&[0, 0xa8], "too large a window")] {
+        let frame = [&[0x28, 0xb5, 0x2f, 0xfd], header, &[0x11, 0, 0, b'o', b'k']].concat();
+        let error = unpacked(&frame).unwrap_err().to_string();
+        assert!(error.starts_with(&format!("its zstd data needs {need};")), "{error}");
+    }
+}
+
+#[test]
 fn compressed_input_with_a_flipped_bit_is_an_error_or_unchanged() {
     let gzip = gzipped(AWKWARD_VALUE);
     let zstd = zstd_compressed(AWKWARD_VALUE);
