@@ -2,12 +2,16 @@
 //!
 //! To get the largest value first, use [`std::cmp::Reverse`] values.
 
+mod multiset;
+
 use std::fmt::Debug;
 use std::hash::Hash;
 use std::marker::PhantomData;
 
 pub use super::queue::Output;
 use crate::model::{Model, Step, Written};
+use crate::text::list_members;
+pub use multiset::Multiset;
 
 /// The model of a priority queue.
 ///
@@ -32,16 +36,20 @@ pub enum Input<V = i64> {
 }
 
 impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for PriorityQueue<V> {
-    /// The values in the queue, sorted.
-    type State = Vec<V>;
+    type State = Multiset<V>;
     type Input = Input<V>;
     type Output = Output<V>;
 
-    fn init(&self) -> Vec<V> {
-        Vec::new()
+    fn init(&self) -> Multiset<V> {
+        Multiset::EMPTY
     }
 
-    fn step(&self, state: &Vec<V>, input: &Input<V>, output: Option<&Output<V>>) -> Step<Vec<V>> {
+    fn step(
+        &self,
+        state: &Multiset<V>,
+        input: &Input<V>,
+        output: Option<&Output<V>>,
+    ) -> Step<Multiset<V>> {
         let is_legal = match (input, output) {
             (_, None) | (Input::Insert(_), Some(Output::Done)) => true,
             (Input::RemoveMin | Input::Min, Some(Output::Empty)) => state.is_empty(),
@@ -55,12 +63,8 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for PriorityQueue<V> {
         }
 
         match input {
-            Input::Insert(value) => {
-                let position = state.partition_point(|other| other <= value);
-                let (before, after) = state.split_at(position);
-                Step::To([before, std::slice::from_ref(value), after].concat())
-            }
-            Input::RemoveMin if !state.is_empty() => Step::To(state[1..].to_vec()),
+            Input::Insert(value) => Step::To(state.with(value)),
+            Input::RemoveMin if !state.is_empty() => Step::To(state.without_first()),
             Input::RemoveMin | Input::Min => Step::Unchanged,
         }
     }
@@ -74,8 +78,8 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for PriorityQueue<V> {
         matches!((one, other), (Input::Insert(_), Input::Insert(_)) | (Input::Min, Input::Min))
     }
 
-    fn state_bytes(&self, state: &Vec<V>) -> usize {
-        state.len() * size_of::<V>()
+    fn state_bytes(&self, state: &Multiset<V>) -> usize {
+        state.own_bytes()
     }
 
     fn reads_and_writes(&self, input: &Self::Input, output: &Self::Output) -> bool {
@@ -102,5 +106,9 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for PriorityQueue<V> {
             Some(Output::Value(value)) => format!("{call}: {value:?}"),
             Some(Output::Empty) => format!("{call}: empty"),
         }
+    }
+
+    fn describe_state(&self, state: &Multiset<V>) -> String {
+        format!("[{}]", list_members(state.values()))
     }
 }
