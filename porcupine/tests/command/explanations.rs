@@ -41,6 +41,46 @@ fn an_explanation_shortens_long_values() {
     }
 }
 
+/// The put and the get have different words before their values, so the texts are not aligned.
+#[test]
+fn an_explanation_keeps_the_place_where_long_values_differ() {
+    let numbers: String = (0..2000).map(|number| format!("{number},")).collect();
+    for padding in ["x".repeat(300), "é".repeat(5000), numbers] {
+        let call = |op: &str, field: &str, status: &str| {
+            format!(r#""op":"{op}","key":"k","{field}":"{padding}<{status}>{padding}""#)
+        };
+        let history = json_lines(&[
+            &call("put", "value", "pending"),
+            &call("put", "value", "shipped"),
+            &call("get", "out_value", "pending"),
+        ]);
+
+        let run = check_with(&history, &["--explain"]);
+        for (times, status) in [("[20, 25]", "<shipped>"), ("[30, 35]", "<pending>")] {
+            let line = run.text.lines().find(|line| line.contains(times)).unwrap();
+            assert!(line.contains(status), "{}", run.text);
+        }
+        assert!(run.text.len() < 8_000, "{}", run.text);
+    }
+}
+
+/// Only the read is needed for the contradiction. Its stale value is that of the third key.
+#[test]
+fn an_explanation_keeps_the_values_between_long_keys() {
+    let transaction = |function: &str, values: [u32; 4]| {
+        let step =
+            |key: usize| format!(r#"["{function}","{key}{}",{}]"#, "k".repeat(500), values[key]);
+        let steps = [0, 1, 2, 3].map(step).join(",");
+        format!(r#""op":"txn","value":[{steps}],"out_value":[{steps}]"#)
+    };
+    let history = json_lines(&[
+        &transaction("w", [1, 1, 111, 1]),
+        &transaction("w", [2, 2, 222, 2]),
+        &transaction("r", [2, 2, 111, 2]),
+    ]);
+    check_with(&history, &["--explain"]).prints("kkk\": 111, read").prints("kkk\" 222, write");
+}
+
 /// Both keys are violated. The verdict names the one with fewer operations, which sorts last.
 #[test]
 fn the_explanation_and_the_page_are_about_the_key_of_the_verdict() {
@@ -160,4 +200,22 @@ fn a_write_whose_value_is_only_a_substring_is_not_named() {
         .prints("append('k', '21,')")
         .omits("'v148'")
         .omits("'1,'");
+}
+
+/// Each of the first writes fits its neighbours in the value that is read, but no sequence of
+/// writes with it gives the whole value.
+#[test]
+fn a_write_is_named_only_if_the_whole_value_can_be_built_with_it() {
+    let call = |op: &str, value: &str| format!(r#""op":"{op}","key":"k","value":"{value}""#);
+    let innocent = [call("put", "v1"), call("append", "4"), call("append", "8")];
+    let get = r#""op":"get","key":"k","out_value":"v14846""#;
+
+    let overwritten = [call("put", "v14846"), call("put", "v2")];
+    let failed = [call("put", "v14846") + r#","err":"Fail""#];
+    for writes in [&overwritten[..], &failed] {
+        let lines: Vec<&str> = innocent.iter().chain(writes).map(String::as_str).collect();
+        let run = check_with(&json_lines(&[&lines[..], &[get]].concat()), &["--explain"]);
+
+        run.prints("put('k', 'v14846')").omits("put('k', 'v1')").omits(": append('k'");
+    }
 }

@@ -12,7 +12,8 @@
 //!   illegal in state 1, after 1 of 3 operations, the last write 1: ok
 //! ```
 //!
-//! Keys and values may contain anything, so all of the model's texts pass through [`short_line`].
+//! Keys and values may contain anything, so all of the model's texts pass through [`short_line`],
+//! or through [`short_line_among`] if the reader has to tell them apart.
 
 use std::fmt;
 
@@ -20,10 +21,12 @@ use super::Explanation;
 use crate::check::PartitionReport;
 use crate::history::Operation;
 use crate::model::{Model, OperationOf, Step};
-use crate::text::short_line;
+use crate::text::{short_line, short_line_among};
 
 /// The maximum number of dead ends that the text lists.
 const MAX_DEAD_ENDS: usize = 4;
+/// The maximum number of operations with which a long text is compared before it is shortened.
+const MAX_COMPARED: usize = 4;
 
 /// Displays an explanation. Its operations are *entries*, which are indexes into `history`.
 pub(super) struct Description<'a, M: Model> {
@@ -118,10 +121,10 @@ impl<M: Model> Description<'_, M> {
                 f,
                 "  {} in state {}, after {} of {} operations, the last {}",
                 self.legality_at(&dead_end),
-                short_line(&self.model.describe_state(&dead_end.state)),
+                self.shorten(&self.model.describe_state(&dead_end.state)),
                 dead_end.order.len(),
                 self.partition.operations.len(),
-                short_line(&self.model.describe_operation(&last.input, last.output())),
+                self.shorten(&self.model.describe_operation(&last.input, last.output())),
             )?;
         }
         Ok(())
@@ -132,7 +135,7 @@ impl<M: Model> Description<'_, M> {
         let operation = &self.history[entry];
         let end = operation.return_time().map_or("never".into(), |time| time.to_string());
         let text = self.model.describe_operation(&operation.input, operation.output());
-        format!("[{}, {end}] client {}: {}", operation.call, operation.client, short_line(&text))
+        format!("[{}, {end}] client {}: {}", operation.call, operation.client, self.shorten(&text))
     }
 
     /// Describes a request alone, as in "write 2".
@@ -142,7 +145,18 @@ impl<M: Model> Description<'_, M> {
     fn describe_request(&self, input: &M::Input) -> String {
         let text = self.model.describe_operation(input, None);
         let request = text.trim_end_matches("no answer").trim_end_matches([' ', ':', '-', '>']);
-        short_line(request).into_owned()
+        self.shorten(request)
+    }
+
+    /// Shortens a long text, but not where it differs from those of the culprits and the writers.
+    fn shorten(&self, text: &str) -> String {
+        let Explanation { operations, writers, .. } = self.explanation;
+        let entries = operations.iter().rev().chain(writers.iter().rev()).take(MAX_COMPARED);
+        let compared: Vec<String> = entries
+            .map(|entry| &self.history[*entry])
+            .map(|operation| self.model.describe_operation(&operation.input, operation.output()))
+            .collect();
+        short_line_among(text, &compared)
     }
 
     /// The model's own summary of what is wrong with the answers, if it has one.

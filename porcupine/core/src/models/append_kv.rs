@@ -43,8 +43,8 @@ pub struct AppendKv {
     /// For each key, the sorted values that the history's gets returned, leaving out any that is a
     /// prefix of another. This is empty until [`Model::informed`] has read the history.
     reads_by_key: BTreeMap<Arc<str>, Vec<Arc<str>>>,
-    /// The history's puts and appends, or `None` until [`Model::informed`] has read it.
-    writes: Option<Vec<Input>>,
+    /// The history's requests with their answers, or `None` until [`Model::informed`] has read it.
+    requests: Option<Vec<(Input, Option<Output>)>>,
     /// The same by key. Only an explanation needs this, so it is built on demand.
     pieces_by_key: OnceLock<BTreeMap<Arc<str>, Pieces>>,
 }
@@ -156,9 +156,9 @@ impl AppendKv {
         let Some(text) = write.written_value().filter(|text| !text.is_empty()) else {
             return false;
         };
-        let Some(writes) = &self.writes else { return value.contains(text) };
+        let Some(requests) = &self.requests else { return value.contains(text) };
 
-        let pieces_by_key = self.pieces_by_key.get_or_init(|| collect_pieces(writes));
+        let pieces_by_key = self.pieces_by_key.get_or_init(|| collect_pieces(requests));
         match pieces_by_key.get(write.key()) {
             Some(pieces) => pieces.is_part_of(write, value),
             None => value.contains(text),
@@ -226,12 +226,12 @@ impl Model for AppendKv {
     }
 
     fn informed(&self, history: &[Operation<Input, Output>]) -> Option<AppendKv> {
-        let inputs = history.iter().map(|operation| &operation.input);
-        let writes = inputs.filter(|input| input.written_value().is_some()).cloned().collect();
+        let requests =
+            history.iter().map(|operation| (operation.input.clone(), operation.output().cloned()));
         Some(AppendKv {
             whole: self.whole,
             reads_by_key: collect_reads(history),
-            writes: Some(writes),
+            requests: Some(requests.collect()),
             pieces_by_key: OnceLock::new(),
         })
     }
@@ -297,10 +297,14 @@ fn describe_value(value: &StoredValue) -> String {
     }
 }
 
-fn collect_pieces(writes: &[Input]) -> BTreeMap<Arc<str>, Pieces> {
+fn collect_pieces(requests: &[(Input, Option<Output>)]) -> BTreeMap<Arc<str>, Pieces> {
     let mut pieces_by_key: BTreeMap<_, Pieces> = BTreeMap::new();
-    for write in writes {
-        pieces_by_key.entry(write.shared_key().clone()).or_default().add(write);
+    for (input, output) in requests {
+        let pieces = pieces_by_key.entry(input.shared_key().clone()).or_default();
+        match output {
+            Some(Output::Value(value)) => pieces.add_read(value),
+            _ => pieces.add_write(input),
+        }
     }
     pieces_by_key
 }
