@@ -95,7 +95,7 @@ pub mod details {
     pub use crate::budget::Limit;
     pub use crate::check::{PartitionReport, Stuck, check_operations_verbose, check_partitions};
     pub use crate::explain::is_smallest;
-    pub use crate::picture::{Annotation, picture_with_names};
+    pub use crate::picture::{Annotation, Source, picture_of_file};
     pub use crate::progress::Progress;
     pub use crate::search::Method;
 }

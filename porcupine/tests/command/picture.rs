@@ -10,7 +10,10 @@
 use porcupine::details::{Annotation, check_operations_verbose};
 use porcupine::models::versioned_kv::{Input, Output, VersionedKv};
 use porcupine::{Operation, Options, PictureOptions, explain, picture};
-use rig::browser::{browse, data};
+use rig::browser::{Browser, browse, data};
+use serde_json::json;
+
+use crate::support::{json_lines, porcupine, write_file};
 
 /// A page after the browser has run its script.
 struct View {
@@ -48,6 +51,11 @@ impl View {
     /// The HTML of the tooltip, which reaches up to the next element, `left`.
     fn tooltip(&self) -> &str {
         &self.dom[self.offset_of("tip")..self.offset_of("left")]
+    }
+
+    /// The HTML of the details, without the script, which has all texts.
+    fn details(&self) -> &str {
+        self.dom[self.offset_of("details")..].split("</div>").next().unwrap()
     }
 
     /// The attributes of an element, from its id on.
@@ -131,6 +139,101 @@ fn a_long_key_leaves_room_for_the_value() {
         assert_eq!(view.number("cut"), 0, "each text fits its bar");
         assert!(view.tooltip().contains("kkkkkkk', 'needle'"), "{}", view.tooltip());
     }
+}
+
+#[test]
+fn the_details_have_whole_keys_values_states_and_notes() {
+    let long = |middle: &str| format!("{0}{middle}{0}", "x".repeat(3000));
+    let [key, old, new, note] = ["key", "old", "new", "note"].map(long);
+    let history = [
+        Operation::new(1, 0, Input::put(&key, &old, 0), 10, Output::Done),
+        Operation::new(2, 20, Input::put(&key, &new, 1), 30, Output::Done).with_meta(&*note),
+        Operation::new(1, 40, Input::get(&key), 50, Output::value(&old, 1)),
+    ];
+    let page = render_page(&history, &[]);
+
+    let Some(put) = View::open("whole.html", &page, "click=1") else { return };
+    let states = format!("found '{old}' at version 1, left '{new}' at version 2");
+    for text in [format!("put('{key}', '{new}'"), note, states] {
+        assert!(put.details().contains(&text), "{}", put.details());
+    }
+    let get = View::open("whole.html", &page, "click=2").unwrap();
+    assert!(get.details().contains(&format!("-&gt; ('{old}'")), "{}", get.details());
+}
+
+/// The values have 12 MB together. The last get returns the one of three puts before.
+#[test]
+fn a_page_of_many_long_values_keeps_those_near_the_violation() {
+    const PUTS: u64 = 300;
+    let value = |number: u64| format!("{0}#{number}#{0}", "x".repeat(20_000));
+    let put = |number: u64| {
+        let input = Input::put("k", &value(number), number);
+        Operation::new(1, 10 * number, input, 10 * number + 5, Output::Done)
+    };
+    let mut history: Vec<_> = (0..PUTS).map(put).collect();
+    let stale = Output::value(&value(PUTS - 3), PUTS - 2);
+    history.push(Operation::new(2, 10 * PUTS, Input::get("k"), 10 * PUTS + 5, stale));
+
+    let page = render_page(&history, &[]);
+    assert!(page.len() < 7_000_000, "{} bytes", page.len());
+    let has_whole = |number| page.contains(&format!("put('k', '{}'", value(number)));
+    assert!(has_whole(PUTS - 3) && has_whole(PUTS - 50) && !has_whole(0));
+}
+
+/// The keys differ only in their middle, and each is wider than the window.
+#[test]
+fn the_lanes_tell_keys_with_a_common_prefix_apart() {
+    let Some(mut browser) = Browser::start() else { return };
+    let get = |client: i64| {
+        let key = format!("{0}/user-{client}/{0}", "tenant".repeat(50));
+        Operation::new(client, 0, Input::get(&key), 10, Output::NoKey)
+    };
+    open_in(&mut browser, "prefixes.html", &render_page(&[get(1), get(2), get(3)], &[]));
+
+    for change in ["", "fold_all();"] {
+        let drawn = browser.value(&format!(
+            "{{ const texts = []; pen.fillText = (text) => texts.push(text); {change} draw();
+                texts.filter((text) => /^[▸▾]/.test(text)).map((it) => /user-./.exec(it)?.[0]) }}"
+        ));
+        assert_eq!(drawn, json!(["user-1", "user-2", "user-3"]), "{change}");
+    }
+}
+
+/// The history is narrow enough to be shown whole, but has more clients than a phone has rows.
+#[test]
+fn the_page_fits_a_phone_and_opens_on_the_lane_of_the_violation() {
+    let Some(mut browser) = Browser::start() else { return };
+    let get = |client, output| Operation::new(client, 0, Input::get("k"), 10, output);
+    let mut history: Vec<_> = (0..40).map(|client| get(client, Output::NoKey)).collect();
+    history.push(get(40, Output::value("x", 1)));
+    let page = render_page(&history, &[]);
+
+    for (width, is_phone) in [(1400, false), (390, true)] {
+        browser.resize(width, 800, is_phone);
+        open_in(&mut browser, &format!("tall-{width}.html"), &page);
+        assert_eq!(browser.value("document.documentElement.scrollWidth"), width);
+        assert_eq!(browser.value("document.body.dataset.illegal"), "1", "{width}");
+    }
+}
+
+/// Saves a page, and waits until the browser has drawn it.
+fn open_in(browser: &mut Browser, file_name: &str, page: &str) {
+    let path = write_file(file_name, page);
+    browser.call("Page.navigate", json!({ "url": format!("file://{path}") }));
+    let is_open = format!("location.href.endsWith('{file_name}')");
+    browser.wait_for(&format!("{is_open} && document.body?.dataset.marked !== undefined"));
+}
+
+#[test]
+fn the_page_of_a_file_counts_lines_as_the_terminal_does() {
+    let history = json_lines(&[r#""op":"write","value":1"#, r#""op":"read","value":2"#]);
+    let file = write_file("lines.jsonl", &format!("\n{history}"));
+    let page = write_file("lines.html", "");
+    porcupine(&["check", &file, "--html", &page]).prints("(line 3)");
+
+    let page = std::fs::read_to_string(page).unwrap();
+    let Some(view) = View::open("lines.html", &page, "click=1") else { return };
+    assert!(view.details().contains("client 1   line 3 "), "{}", view.details());
 }
 
 #[test]

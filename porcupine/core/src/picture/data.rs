@@ -9,6 +9,8 @@
 //! base       the time of the first call or annotation, as a string, since it may exceed 2^53
 //! clients    the client of each row; `names` has their labels
 //! ops        [row, call, return or null, description, optional note]
+//! whole      [operation, description, note], if `ops` has shortened either: see `whole_texts`
+//! lines      the line of each operation in its file, or none
 //! parts      {name, verdict, count, optional stuck: [operation, at return], orders}
 //!   orders   {same: operations shared with the first order, ops: the rest, states: after each}
 //! part_of    the partition of each operation
@@ -16,12 +18,15 @@
 //! notes      [tag, start, end or null, text, details, colour, spans all rows]
 //! ```
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Write};
 
 use crate::check::{PartitionReport, Report, Verdict};
 use crate::model::{Model, OperationOf, Step};
 use crate::picture::json::{Array, Object, write_array, write_integers, write_line, write_string};
-use crate::picture::options::{Annotation, PictureOptions};
+use crate::picture::options::{Annotation, PictureOptions, Source};
+use crate::picture::whole_texts::{MAX_WHOLE_BYTES, by_relevance};
+use crate::text::one_line;
 
 // The lengths, in characters, beyond which texts are cut.
 const MAX_TEXT: usize = 20_000;
@@ -29,6 +34,9 @@ const MAX_DETAILS: usize = 4000;
 const MAX_DESCRIPTION: usize = 160;
 const MAX_LABEL: usize = 80;
 const MAX_COLOR: usize = 40;
+
+/// The states of a page share this many characters equally, but each gets at least [`MAX_LABEL`].
+const CHARS_OF_ALL_STATES: usize = 2_000_000;
 
 /// In a description, the name of the partition is cut to this many characters, which leaves room
 /// for the values. The page shows the whole name above the partition's lanes.
@@ -41,13 +49,13 @@ const UNCHANGED_STATE: &str = "0";
 /// An estimate of the JSON for one operation, by which the buffer is allocated.
 const BYTES_PER_OPERATION: usize = 128;
 
-/// Returns the data for the page of a history. `name_of` gives the name of a client, if it has one.
+/// Returns the data for the page of a history.
 pub(super) fn json<M: Model>(
     model: &M,
     history: &[OperationOf<M>],
     report: &Report,
     options: &PictureOptions<'_>,
-    name_of: &dyn Fn(i64) -> Option<String>,
+    source: &Source<'_>,
 ) -> String {
     let starts = options.annotations.iter().map(|annotation| annotation.start);
     let base = history.iter().map(|operation| operation.call).chain(starts).min().unwrap_or(0);
@@ -55,8 +63,12 @@ pub(super) fn json<M: Model>(
     clients.sort_unstable();
     clients.dedup();
 
+    let orders = report.partitions().iter().flat_map(|partition| &partition.linearizations);
+    let states: usize = orders.map(Vec::len).sum();
+    let max_state_chars = MAX_LABEL.max(CHARS_OF_ALL_STATES / states.max(1));
+
     let mut out = String::with_capacity(BYTES_PER_OPERATION * history.len());
-    let page = Page { model, history, report, options, name_of, base, clients };
+    let page = Page { model, history, report, options, source, base, clients, max_state_chars };
     page.write(&mut out).expect("writing to a String cannot fail");
     out
 }
@@ -67,11 +79,13 @@ struct Page<'a, M: Model> {
     history: &'a [OperationOf<M>],
     report: &'a Report,
     options: &'a PictureOptions<'a>,
-    name_of: &'a dyn Fn(i64) -> Option<String>,
+    source: &'a Source<'a>,
     /// The time to which all others are relative.
     base: u64,
     /// The client of each row, sorted.
     clients: Vec<i64>,
+    /// The length beyond which the description of a state is cut.
+    max_state_chars: usize,
 }
 
 impl<M: Model> Page<'_, M> {
@@ -88,6 +102,8 @@ impl<M: Model> Page<'_, M> {
         write_array(page.field("ops"), *history, |out, operation| {
             self.write_operation(out, operation)
         })?;
+        self.write_whole_texts(page.field("whole"))?;
+        write_integers(page.field("lines"), self.source.lines)?;
 
         write_array(page.field("parts"), report.partitions(), |out, partition| {
             self.write_partition(out, partition)
@@ -113,7 +129,7 @@ impl<M: Model> Page<'_, M> {
     }
 
     fn write_name(&self, out: &mut String, client: i64) -> fmt::Result {
-        let name = (self.name_of)(client).unwrap_or_else(|| format!("client {client}"));
+        let name = (self.source.name_of)(client).unwrap_or_else(|| format!("client {client}"));
         write_line(out, &name, MAX_LABEL)
     }
 
@@ -129,6 +145,48 @@ impl<M: Model> Page<'_, M> {
             write_line(array.item(), meta, MAX_DESCRIPTION)?;
         }
         array.end()
+    }
+
+    /// Writes the texts that [`Page::write_operation`] has shortened. Those of a violation are
+    /// always written, and the others for as long as [`MAX_WHOLE_BYTES`] allows.
+    fn write_whole_texts(&self, out: &mut String) -> fmt::Result {
+        let Page { history, report, options, .. } = self;
+        let stuck = report.partitions().iter().filter_map(|partition| partition.stuck);
+        let marked = options.marked.iter().copied().filter(|entry| *entry < history.len());
+        let essential: BTreeSet<usize> = marked.chain(stuck.map(|stuck| stuck.operation)).collect();
+
+        let mut array = Array::begin(out);
+        for entry in &essential {
+            self.write_whole_text(&mut array, *entry)?;
+        }
+        let mut bytes = 0;
+        for entry in by_relevance(history, report, options.marked) {
+            if bytes >= MAX_WHOLE_BYTES {
+                break;
+            }
+            if !essential.contains(&entry) {
+                bytes += self.write_whole_text(&mut array, entry)?;
+            }
+        }
+        array.end()
+    }
+
+    /// Adds the texts of an operation if they were shortened, and returns the bytes that they take.
+    fn write_whole_text(&self, array: &mut Array<'_>, entry: usize) -> Result<usize, fmt::Error> {
+        let operation = &self.history[entry];
+        let description = self.model.describe_operation(&operation.input, operation.output());
+        let meta = operation.meta.as_deref().unwrap_or_default();
+        let is_long = |text: &str| one_line(text).chars().count() > MAX_DESCRIPTION;
+        if !is_long(&description) && !is_long(meta) && description == self.describe(operation) {
+            return Ok(0);
+        }
+
+        let mut row = Array::begin(array.item());
+        write!(row.item(), "{entry}")?;
+        write_line(row.item(), &description, usize::MAX)?;
+        write_line(row.item(), meta, usize::MAX)?;
+        row.end()?;
+        Ok(description.len() + meta.len())
     }
 
     /// The model's description of an operation, in which a long key is abbreviated.
@@ -168,7 +226,7 @@ impl<M: Model> Page<'_, M> {
 
     fn write_partition(&self, out: &mut String, partition: &PartitionReport) -> fmt::Result {
         let mut object = Object::begin(out);
-        write_line(object.field("name"), &partition.name, MAX_DETAILS)?;
+        write_line(object.field("name"), &partition.name, usize::MAX)?;
         write!(object.field("verdict"), r#""{}""#, verdict_name(partition.verdict))?;
         write!(object.field("count"), "{}", partition.operations.len())?;
         if let Some(stuck) = partition.stuck {
@@ -210,7 +268,7 @@ impl<M: Model> Page<'_, M> {
         for entry in order {
             if let Step::To(next_state) = self.step(&state, *entry) {
                 state = next_state;
-                write_line(array.item(), &self.model.describe_state(&state), MAX_LABEL)?;
+                write_line(array.item(), &self.model.describe_state(&state), self.max_state_chars)?;
             } else {
                 array.item().push_str(UNCHANGED_STATE);
             }

@@ -7,8 +7,9 @@
 mod data;
 mod json;
 mod options;
+mod whole_texts;
 
-pub use options::{Annotation, PictureOptions};
+pub use options::{Annotation, PictureOptions, Source};
 
 use crate::check::Report;
 use crate::history::Operation;
@@ -28,19 +29,18 @@ pub fn picture<M: Model>(
     report: &Report,
     options: &PictureOptions<'_>,
 ) -> String {
-    picture_with_names(model, history, report, options, &|_| None)
+    picture_of_file(model, history, report, options, &Source { name_of: &|_| None, lines: &[] })
 }
 
-/// Like [`picture`], for clients that have names. `name_of` gets the number of a client. With
-/// `None`, the page shows the number.
-pub fn picture_with_names<M: Model>(
+/// Like [`picture`], for a history that was read from a file.
+pub fn picture_of_file<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
     report: &Report,
     options: &PictureOptions<'_>,
-    name_of: &dyn Fn(i64) -> Option<String>,
+    source: &Source<'_>,
 ) -> String {
-    let data = data::json(model, history, report, options, name_of);
+    let data = data::json(model, history, report, options, source);
     let (before, after) =
         PAGE.split_once(DATA_PLACEHOLDER).expect("the page has a place for its data");
     [before, &data, after].concat()

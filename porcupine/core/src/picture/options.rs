@@ -30,3 +30,12 @@ pub struct PictureOptions<'a> {
     /// A text to show first, such as [`Explanation::text`](crate::Explanation::text).
     pub text: &'a str,
 }
+
+/// What the file of a history calls its clients and its operations.
+#[derive(Clone, Copy)]
+pub struct Source<'a> {
+    /// Gets the number of a client, and returns its name. With `None`, the page shows the number.
+    pub name_of: &'a dyn Fn(i64) -> Option<String>,
+    /// The line of each operation. Without it, the page shows the position in the history.
+    pub lines: &'a [u32],
+}

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use porcupine::details::{
-    Annotation, check_operations_verbose, check_partitions, picture_with_names,
+    Annotation, Source, check_operations_verbose, check_partitions, picture_of_file,
 };
 use porcupine::formats::{History, Notes};
 use porcupine::{
@@ -265,7 +265,8 @@ impl Check<'_> {
             annotations: self.annotations,
         };
         let name_of = |client| notes.name_of(client).map(|name| name.trim_matches('"').to_owned());
-        Ok(picture_with_names(model, &history.operations, report, &style, &name_of))
+        let source = Source { name_of: &name_of, lines: &history.lines };
+        Ok(picture_of_file(model, &history.operations, report, &style, &source))
     }
 }
 
