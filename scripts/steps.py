@@ -169,13 +169,36 @@ def role_of(server: Server) -> str:
     return server.role + (", cut off" if "cut" in server.notes else "")
 
 
-def arrow(message: Message, tail: complex, tip: complex, two_way: bool) -> str:
-    """Draws a message. Points are complex numbers."""
+@dataclass
+class Label:
+    """The box of a message's label, which is 20 pixels high."""
+
+    middle: complex
+    width: float
+
+    def covers(self, other: Label) -> bool:
+        apart = self.middle - other.middle
+        return abs(apart.real) < (self.width + other.width) / 2 and abs(apart.imag) < 20
+
+
+def place_label(words: str, tail: complex, tip: complex, share: float, taken: list[Label]) -> Label:
+    """Finds the free place on an arrow that is nearest to this share of its length."""
+    for percent in sorted(range(10, 81), key=lambda it: abs(it / 100 - share)):
+        label = Label(tail + (tip - tail) * (percent / 100), 12 + 6.4 * len(words))
+        if not any(label.covers(other) for other in taken):
+            return label
+    raise ValueError(f"the label {words!r} has no room; send fewer messages in that step")
+
+
+def arrow(message: Message, tail: complex, tip: complex, two_way: bool, taken: list[Label]) -> str:
+    """Draws a message, and adds its label to those `taken`. Points are complex numbers."""
     along = (tip - tail) / abs(tip - tail)
     aside = along * 12j if two_way else 0
     tail, tip = tail + aside, tip + aside
     # The labels of two messages that cross each other stay near their senders.
-    middle = tail + (tip - tail) * (0.22 if two_way else 0.42)
+    place = place_label(message.label, tail, tip, 0.22 if two_way else 0.42, taken)
+    taken.append(place)
+    middle, width = place.middle, place.width
     stroke = RED if message.is_lost else "currentColor"
 
     def path(*lines: tuple[complex, complex]) -> str:
@@ -187,7 +210,6 @@ def arrow(message: Message, tail: complex, tip: complex, two_way: bool) -> str:
     else:
         head = path((tip, tip - along * (9 + 5j)), (tip, tip - along * (9 - 5j)))
     lines = tag("path", d=path((tail, tip)) + head, stroke=stroke, stroke_width=2, fill="none")
-    width = 12 + 6.4 * len(message.label)
     x, y = middle.real, middle.imag
     box = tag("rect", x=x - width / 2, y=y - 10, width=width, height=20, rx=10, fill="#fff")
     label = tag("g", box, stroke=RED if message.is_lost else FAINT)
@@ -261,13 +283,14 @@ class Figure:
             centre = centres[server.name]
             shapes.append(self.node(server, centre, radius, is_above=centre.imag < top + 100))
         ways = {(it.sender, it.receiver) for it in frame.messages}
+        labels: list[Label] = []
         for it in frame.messages:
             start, end = centres[it.sender], centres[it.receiver]
             gap = (end - start) / abs(end - start) * (radius + 7)
             tail, tip = start + gap, end - gap
             if cut_off and (start.imag < border) != (end.imag < border):
                 tip = start + (end - start) * (border - start.imag) / (end - start).imag + gap / 7
-            shapes.append(arrow(it, tail, tip, (it.receiver, it.sender) in ways))
+            shapes.append(arrow(it, tail, tip, (it.receiver, it.sender) in ways, labels))
         return int(max(at.imag for at in places)) + 2 * top, "\n".join(shapes)
 
     def node(self, server: Server, centre: complex, radius: int, *, is_above: bool) -> str:
