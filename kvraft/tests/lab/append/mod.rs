@@ -4,6 +4,7 @@ mod bounded_3b;
 mod extra;
 mod generic_3a;
 mod harness;
+mod playground;
 
 use tester::kv::GenericTest;
 
