@@ -1,7 +1,7 @@
 //! The HTTP server of `lab play`. Each connection carries one request, and gets a task of its own.
 //!
-//! [`respond`] lists the routes. The body of each POST is a *schedule*: the seed and the faults of
-//! a run, in JSON. There is only one [`Playground`], so requests take turns at its lock.
+//! [`respond`] lists the routes. To run or to save, the page posts a *schedule*: the seed and the
+//! faults of a run, in JSON. There is only one [`Playground`], so requests take turns at its lock.
 
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -74,7 +74,7 @@ fn respond(request: &Request, playground: &Mutex<Playground>) -> Response {
         },
         "POST /run" => Response::json(playground.run(&request.body)),
         "POST /save" => Response::json(playground.save(&request.body)),
-        "POST /build" => Response::json(playground.rebuild_and_run(&request.body)),
+        "POST /build" => Response::json(playground.rebuild().map(|()| "null".to_owned())),
         _ => Response::error("404 Not Found", "there is no such page".to_owned()),
     }
 }

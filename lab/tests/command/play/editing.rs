@@ -4,9 +4,14 @@
 //! which starts on the leader's lane. No test depends on which server that is. Without a browser,
 //! the tests are skipped.
 
+use std::fs;
+use std::process::Command;
+
 use serde_json::{Value, json};
 
+use super::lab_with_same_build;
 use super::page::{BLOCK, NO_MODIFIER, Page, SHIFT};
+use super::server::Server;
 
 /// The time of the marker on a new page.
 const MARKER_START_MS: u64 = 1500;
@@ -98,7 +103,84 @@ fn the_crash_of_a_follower_leaves_the_leader_and_the_mouse_removes_it() {
 fn a_save_says_so_if_the_server_has_gone() {
     let Some(mut page) = Page::open() else { return };
     page.value("window.fetch = () => Promise.reject(new TypeError()); save()");
-    assert!(page.hint().contains("Not saved. The server does not answer"));
+    assert!(page.notice().contains("Not saved. The server does not answer"));
+
+    page.click_tool("crash");
+    assert!(page.notice().ends_with("The lanes still show the run before."), "{}", page.notice());
+}
+
+#[test]
+fn a_reload_keeps_the_schedule() {
+    let Some(mut page) = Page::open() else { return };
+    page.click_tool("crash");
+    page.click_tool("write");
+    page.press("n", NO_MODIFIER);
+    let schedule = page.schedule();
+    let story = page.text_of("story");
+
+    page.reload();
+    assert_eq!(page.schedule(), schedule);
+    assert_eq!(page.text_of("story"), story);
+    assert_eq!(page.divergence_ns(), Value::Null);
+
+    // Undo leads to the schedule of a new page, which is then kept in turn.
+    page.press("u", NO_MODIFIER);
+    page.reload();
+    assert_eq!(page.schedule()["faults"], json!([]));
+    page.assert_no_script_errors();
+}
+
+#[test]
+fn a_rebuild_is_not_credited_with_an_earlier_change() {
+    let Some(mut page) = Page::open() else { return };
+    page.click_tool("crash");
+    page.drag_block(150.0);
+    assert_eq!(page.divergence_ns(), MARKER_START_NS);
+
+    page.press("r", NO_MODIFIER);
+    assert!(page.text_of("leaders").ends_with("This run is equal to the one before."));
+
+    // The second change and the build are both asked for while the first change is still running.
+    page.change(
+        "act('x', { server: 1, at: 500 }); act('p', { server: 2, at: 900 }); ask('/build')",
+    );
+    assert_eq!(page.divergence_ns(), Value::Null);
+    page.assert_no_script_errors();
+}
+
+/// `lab play` gets a cargo that fails for as long as a file exists, as after a compile error.
+#[test]
+fn runs_of_old_code_say_so_until_a_build_succeeds() {
+    let folder = tempfile::tempdir().unwrap();
+    let mistake = folder.path().join("mistake");
+    let script = format!("#!/bin/sh\n[ ! -e {mistake:?} ] && exec {:?} \"$@\"\n", env!("CARGO"));
+    let [source, cargo] = ["script", "cargo"].map(|name| folder.path().join(name));
+    fs::write(&source, script).unwrap();
+    rig::succeeds(Command::new("install").args([&source, &cargo]));
+    let start = || Server::spawn(lab_with_same_build(&["play"]).env("CARGO", &cargo));
+    let Some(mut page) = Page::open_on(start) else { return };
+
+    fs::write(&mistake, "").unwrap();
+    page.press("r", NO_MODIFIER);
+    page.click_tool("crash");
+    assert!(page.notice().starts_with("The last build has failed"), "{}", page.notice());
+    page.reload();
+    assert!(page.notice().starts_with("The last build has failed"), "{}", page.notice());
+
+    fs::remove_file(&mistake).unwrap();
+    page.press("r", NO_MODIFIER);
+    assert_eq!(page.notice(), "");
+}
+
+/// Calls wait at the server that is cut off. Their fate changes, but not before the edit.
+#[test]
+fn the_difference_of_two_runs_begins_at_the_edit_and_not_at_an_earlier_call() {
+    let Some(mut page) = Page::open_with(&["4b"]) else { return };
+    page.click_tool("cut off");
+    page.click_tool("write");
+
+    page.change("p.faults.push({ ...p.faults[0], kind: 'crash', at_ms: 1700 })");
+    assert_eq!(page.divergence_ns(), 1_700_000_000);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::page::{BLOCK, Page};
+use super::page::{BLOCK, NO_MODIFIER, Page};
 
 /// JavaScript for the kinds of marks that concern snapshots.
 const SNAPSHOT_MARKS: &str = "[...new Set(marks.map((mark) => MARKS[mark.what]))]\
@@ -15,12 +15,80 @@ fn only_the_parts_about_snapshots_show_them() {
         ("3d", json!(["snapshot", "install"])),
         ("4b", json!([])),
         ("4c", json!(["snapshot", "install"])),
+        ("kv3a", json!([])),
+        ("kv3b", json!(["snapshot", "install"])),
     ] {
         let Some(mut page) = Page::open_with(&[part]) else { return };
         page.click_tool("crash");
         assert_eq!(page.value(SNAPSHOT_MARKS), expected, "{part}");
         assert_eq!(page.value("D.verdict"), "pass", "{part}");
+
+        let story = page.text_of("story");
+        assert_eq!(story.contains("installs a snapshot up to"), expected != json!([]), "{story}");
+        let has_appends = page.value("ops.some((op) => text(op.request).startsWith('append'))");
+        assert_eq!(has_appends, part.starts_with("kv3"), "{part}");
     }
+}
+
+/// The regular client calls at 1.5 s too, which is where the marker starts.
+#[test]
+fn the_first_view_tells_and_draws_the_operations_that_the_user_places() {
+    for (part, request) in [("3b", "add 100"), ("4c", "put(x, 100"), ("kv3b", "append(x, 100.)")] {
+        let Some(mut page) = Page::open_with(&[part]) else { return };
+        page.click_tool("write");
+
+        let story = page.text_of("story");
+        assert!(
+            story.contains(&format!("calls {request}")) && story.contains("and gets"),
+            "{story}"
+        );
+        assert_eq!(story.matches(" calls ").count(), 1, "{story}");
+
+        // The operation has a label, and its call is the only one of a client that has an arrow.
+        let labelled = page.value("ops.filter((op) => mentioned.has(op)).map(bothOf)");
+        assert!(labelled[0].to_string().contains(request) && labelled[1].is_null(), "{labelled}");
+        assert_eq!(page.value("calls.filter((call) => isOfClerk(call) && shown(call)).length"), 1);
+        page.assert_no_script_errors();
+    }
+}
+
+#[test]
+fn lab_5_refuses_what_its_test_cannot_do() {
+    let Some(mut page) = Page::open_with(&["5"]) else { return };
+    page.browser.resize(1400, 1200, false);
+    page.wait_for_run();
+    let first_schedule = page.schedule();
+
+    // A tool is used on another group, and on the time before the schedule begins.
+    for (server, at_ms, reason) in [
+        ("G2.S0", 2000, "cannot act on G2.S0, but only on G1.S0, G1.S1, G1.S2"),
+        ("G1.S1", 50, "can act only from"),
+    ] {
+        let lane = page.number(&format!("lanes.find((lane) => lane.short === '{server}').id"));
+        page.click_lane(lane as usize, at_ms);
+        page.value("warn()");
+        page.press("c", NO_MODIFIER);
+        assert!(page.notice().contains(reason), "{}", page.notice());
+    }
+
+    for (button, size) in [("more", 4), ("fewer", 2)] {
+        page.click_button(button);
+        let notice = page.notice();
+        assert!(
+            notice.contains(&format!("a group of lab 5 has 3 servers, not {size}")),
+            "{notice}"
+        );
+    }
+
+    assert_eq!(page.schedule(), first_schedule);
+    assert_eq!(page.text_of("verdict"), "pass");
+    assert_eq!(page.value("$('undo').disabled"), true);
+
+    // The next action that works removes the notice, and its block names the group.
+    page.click_tool("crash");
+    assert_eq!(page.notice(), "");
+    assert!(page.text_of("blocks").starts_with("crash G1.S"));
+    page.assert_no_script_errors();
 }
 
 /// Lab 5 sets up its groups for a while before its schedule begins.

@@ -34,11 +34,35 @@ impl Page {
 
     /// Like [`Page::open`], with these arguments for `lab play`.
     pub fn open_with(arguments: &[&str]) -> Option<Page> {
+        Page::open_on(|| Server::start(arguments))
+    }
+
+    /// Like [`Page::open`], on a server that is started only if there is a browser.
+    pub fn open_on(start_server: impl FnOnce() -> Server) -> Option<Page> {
         let mut browser = Browser::start()?;
-        let server = Server::start(arguments);
+        let server = start_server();
         browser.call("Page.navigate", json!({ "url": format!("http://{}/", server.address) }));
         browser.wait_for("document.body?.dataset.ready === '1'");
         Some(Page { browser, _server: server })
+    }
+
+    pub fn reload(&mut self) {
+        self.value("delete document.body.dataset.ready");
+        self.browser.call("Page.reload", json!({}));
+        self.browser.wait_for("document.body?.dataset.ready === '1'");
+        self.wait_for_run();
+    }
+
+    /// Changes the schedule, which the JavaScript `statements` know as `p`.
+    pub fn change(&mut self, statements: &str) {
+        self.value(&format!("change((p) => {{ {statements} }})"));
+        self.wait_for_run();
+    }
+
+    /// Clicks the button with this id.
+    pub fn click_button(&mut self, id: &str) {
+        self.browser.click(&format!("$('{id}')"));
+        self.wait_for_run();
     }
 
     /// Clicks the button that adds this kind of fault at the marker.
@@ -53,6 +77,7 @@ impl Page {
         let x = self.number(&format!("canvas.getBoundingClientRect().x + x({at_ms} * MS)"));
         let y = self.number(&format!("canvas.getBoundingClientRect().y + y({server}) + 40"));
         self.browser.drag((x, y), 0.0);
+        self.wait_for_run();
     }
 
     /// Grabs the first block away from its ends, and drags it to the right.
@@ -86,9 +111,9 @@ impl Page {
         panic!("the tab key does not lead to it: {condition}");
     }
 
-    /// Waits until no request for a run is in flight or queued.
-    fn wait_for_run(&mut self) {
-        self.browser.wait_for("!running && !next");
+    /// Waits until no request is in flight or queued, and the page is drawn.
+    pub fn wait_for_run(&mut self) {
+        self.browser.wait_for("!running && !waiting && canvas.clientHeight === height");
     }
 }
 
@@ -112,6 +137,17 @@ impl Page {
     /// The sentence that tells a learner what has happened, or what to try.
     pub fn hint(&mut self) -> String {
         self.value("hint.textContent").to_string()
+    }
+
+    /// Why the last action was refused, or what is wrong with the runs. Empty if nothing is.
+    pub fn notice(&mut self) -> String {
+        self.text_of("notice")
+    }
+
+    /// What a reader sees of the element with this id.
+    pub fn text_of(&mut self, id: &str) -> String {
+        let text = self.value(&format!("$('{id}').checkVisibility() ? $('{id}').innerText : ''"));
+        text.as_str().unwrap().to_owned()
     }
 
     /// The schedule, in the format of its file.

@@ -7,7 +7,6 @@
 //! - `plan` is the schedule, and `D` is the data of its run.
 //! - `width` and `height` are the size of the last drawing, and `waiting` says that another is due.
 //! - `time(x)` is the time at a pixel, in nanoseconds. The lanes begin at the pixel `GUTTER`.
-//! - `running` and `next` are the requests for a run that are in flight and queued.
 //! - `$(id)` finds an element.
 
 use std::fs;
@@ -15,7 +14,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::page::{BLOCK, Page};
+use super::page::{BLOCK, NO_MODIFIER, Page};
 
 struct Window {
     width: u32,
@@ -42,7 +41,7 @@ fn the_scene_opens_on_its_story() {
 
     // Select something in the first run, and then choose the second scene from the menu.
     page.value("select(states[0]); scenes.value = 1; scenes.onchange()");
-    page.browser.wait_for("!running && !next && !waiting && canvas.clientHeight === height");
+    page.wait_for_run();
 
     let visible_ms = "[time(GUTTER), time(width)].map((t) => Math.round(t / MS))";
     assert_eq!(page.value(visible_ms), page.value("plan.view_ms"));
@@ -93,6 +92,94 @@ fn assert_little_else_is_shown(page: &mut Page) {
 #[track_caller]
 fn assert_holds(page: &mut Page, claim: &str, condition: &str) {
     assert_eq!(page.value(condition), true, "{claim}: {condition}");
+}
+
+#[test]
+fn the_text_of_a_scene_does_not_describe_a_changed_run() {
+    let Some(mut page) = Page::open() else { return };
+    page.value("scenes.value = 1; scenes.onchange()");
+    page.wait_for_run();
+    assert!(page.text_of("hint").starts_with("S3 and S4 are cut off"));
+
+    // The text asks the reader to change the block, so it stays while that is there.
+    page.drag_end_of_block(-100.0);
+    assert!(page.text_of("hint").starts_with("Before your changes: S3 and S4"));
+
+    // The block goes with the server that it names, or with a click on its cross.
+    for button in ["$('fewer')", &format!("{BLOCK}.querySelector('b')")] {
+        page.browser.click(button);
+        page.wait_for_run();
+        assert!(!page.hint().contains("cut off"), "{button}: {}", page.hint());
+        assert_eq!(page.value("scenes.selectedOptions[0].text"), "a changed scene");
+        page.click_button("undo");
+    }
+
+    page.click_button("undo");
+    assert!(page.text_of("hint").starts_with("S3 and S4 are cut off"));
+    page.assert_no_script_errors();
+}
+
+#[test]
+fn the_story_ends_with_a_run_that_fails_early() {
+    let Some(mut page) = Page::open() else { return };
+    page.click_tool("cut off");
+    assert!(page.text_of("story").contains("is back"));
+
+    // A correct Raft does not fail, so end its run in the middle of the fault.
+    page.value("swap({ ...D, verdict: 'fail', end: 2e9, failure: [2e9, -1, 'a panic'] })");
+    let story = page.text_of("story");
+    assert!(story.ends_with("The run ends here") && !story.contains("is back"), "{story}");
+    assert_eq!(page.value("shades.map((shade) => shade.to)"), json!([2_000_000_000]));
+    page.assert_no_script_errors();
+}
+
+/// Planting a bug takes minutes, so the test only tells the page that there is one.
+#[test]
+fn the_first_view_names_a_planted_bug() {
+    let Some(mut page) = Page::open() else { return };
+    assert_eq!(page.value("START.bug"), Value::Null);
+    assert_eq!(page.text_of("bug"), "");
+
+    page.value("START.bug = 'commits-earlier-terms'; tell()");
+    let line = page.text_of("bug");
+    assert!(line.contains("bug commits-earlier-terms") && line.contains("passes"), "{line}");
+
+    page.press("r", NO_MODIFIER);
+    assert!(page.notice().contains("cannot build again"), "{}", page.notice());
+}
+
+#[test]
+fn the_logs_say_when_they_are_pinned() {
+    let Some(mut page) = Page::open() else { return };
+    let x = page.number("canvas.getBoundingClientRect().x + x(3000 * MS)");
+    let band = page.number("canvas.getBoundingClientRect().y + y(0) + BAND / 2");
+    page.browser.drag((x, band), 0.0);
+    page.wait_for_run();
+    assert!(page.text_of("legend").contains("pinned; Esc lets go"));
+
+    page.press("Escape", NO_MODIFIER);
+    assert!(!page.text_of("legend").contains("pinned"));
+}
+
+#[test]
+fn the_label_and_the_cross_of_a_block_stay_on_the_canvas() {
+    let Some(mut page) = Page::open() else { return };
+    let whole_run = "fit()";
+    let within_the_block = "view(2200 * MS, 2400 * MS)";
+    for (at_ms, view) in [(4200, whole_run), (4950, whole_run), (2000, within_the_block)] {
+        page.change(&format!("p.faults = [{}]", fault("crash", 1, at_ms)));
+        page.value(view);
+        page.wait_for_run();
+
+        let (label_start, _) = page.browser.point(&format!("{BLOCK}.firstChild"), 0.0);
+        let (cross_end, _) = page.browser.point(&format!("{BLOCK}.querySelector('b')"), 1.0);
+        assert!(label_start > page.number("GUTTER"), "{at_ms}: {label_start}");
+        assert!(cross_end < page.number("width"), "{at_ms}: {cross_end}");
+
+        page.browser.click(&format!("{BLOCK}.querySelector('b')"));
+        assert_eq!(page.schedule()["faults"], json!([]), "{at_ms}");
+        page.wait_for_run();
+    }
 }
 
 #[test]
@@ -228,7 +315,7 @@ fn overlapping_faults_are_told_as_they_happened() {
         { "kind": "partition", "one": [1, 2], "at_ms": 2000, "lasts_ms": 1000 },
     ]);
 
-    // A new address must not reload this page, which would forget the faults.
+    // A new address must not reload this page, which would forget what to undo.
     page.value(&format!("location.hash = 'view=1,2'; plan.faults = {faults}; ask('/run')"));
 
     let of_faults = "D.story.steps.filter((step) => !step.text.includes('term'))";

@@ -153,7 +153,7 @@ function showLogs(t) {
   const open = [...groups.values()].filter((servers) => servers.some((lane) => !lane.folded));
   $("logs").hidden = off.has("logs") || !open.length;
   const room = $("logs").clientWidth / Math.min(2, open.length);
-  const key = `${t}|${open.map((servers) => servers[0].id)}|${room}`;
+  const key = `${t}|${open.map((servers) => servers[0].id)}|${room}|${!!selected}`;
   if ($("logs").hidden || (logsShownFor?.data === D && logsShownFor.key === key)) return;
   logsShownFor = { data: D, key };
   const limit = Math.max(5, Math.floor((room - 200) / 44));
@@ -161,6 +161,8 @@ function showLogs(t) {
   $("command").textContent = "";
   const passed = steps.filter((step) => step.t <= t).length;
   const after = passed ? `, after step ${passed}` : "";
-  $("legend").lastChild.textContent = `Logs at the dashed line${after}. Box: term (point for the ` +
-    "command); ┃ commit index; ▴ last applied; dashed: not committed; red: conflict";
+  const pinning = selected ? element("strong", "", " (pinned; Esc lets go)") : "";
+  $("legend").lastChild.replaceChildren(`Logs at the dashed line${after}`, pinning,
+    ". Box: term (point for the command); ┃ commit index; ▴ last applied; " +
+    "dashed: not committed; red: conflict");
 }

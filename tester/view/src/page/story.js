@@ -95,7 +95,8 @@ function chooseDetail(t0, t1) {
 
 function isInFirstView(it) {
   switch (it.kind) {
-    case "call": return rank(it) <= detail;
+    // In the playground, the bars of the clients say the same as their steady stream of calls.
+    case "call": return rank(it) <= (play.isOn && isOfClerk(it) ? 0 : detail);
     case "op": return isScripted || mentioned.has(it);
     case "stall": return isStep(it);
     case "note": return !isScripted && it.fault && !isPartition(it) &&

@@ -50,10 +50,20 @@ impl Page {
     /// Opens the page in a running browser, and waits until it is drawn. Each `visit` needs another
     /// name, so that the wait cannot mistake the previous one for it.
     pub fn open_in(&self, browser: &mut Browser, visit: &str) {
+        self.navigate(browser, visit, "");
+    }
+
+    /// The same with a `fragment`, which also serves as the name of the visit.
+    pub fn open_at(&self, browser: &mut Browser, fragment: &str) {
+        self.navigate(browser, &format!("at-{fragment}"), fragment);
+    }
+
+    fn navigate(&self, browser: &mut Browser, visit: &str, fragment: &str) {
         let path = format!("{}/{}", env!("CARGO_TARGET_TMPDIR"), self.file_name);
         std::fs::write(&path, &self.html).unwrap();
 
-        browser.call("Page.navigate", json!({ "url": format!("file://{path}?{visit}") }));
+        let url = format!("file://{path}?{visit}#{fragment}");
+        browser.call("Page.navigate", json!({ "url": url }));
         browser.wait_for(&format!(
             "location.search === '?{visit}' && document.body?.dataset.ready === '1'"
         ));

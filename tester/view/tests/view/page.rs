@@ -17,9 +17,10 @@
 
 use events::raft::{Role, What};
 use events::{Member, Service};
+use rig::browser::Browser;
 use view::{Failure, Run};
 
-use crate::browser::Page;
+use crate::browser::{Page, assert_visible};
 use crate::runs::{FAILED_AT, conflicting_logs, election_and_calls, failed_run};
 use crate::synthetic::{MS, S0, S1, S2, SECOND, Trace, US, follower, leader};
 
@@ -126,11 +127,36 @@ fn a_search_finds_the_text_of_a_request() {
 }
 
 #[test]
-fn a_link_may_search_for_a_percent_sign() {
+fn a_link_may_search_for_any_text() {
     let page = Page::render("percent.html", &failed_run(), &election_and_calls());
 
-    let Some(screen) = page.load("find=100%") else { return };
-    assert_eq!(screen.count("hits"), 0);
+    let Some(mut browser) = Browser::start() else { return };
+    for (written, text) in [("100%", "100%"), ("a%26b", "a&b"), ("a+b", "a+b"), ("dark", "dark")] {
+        page.open_at(&mut browser, &format!("find={written}"));
+        assert_eq!(browser.value("$('search').value"), text);
+        assert_eq!(browser.value("document.documentElement.className"), "", "the light theme");
+    }
+
+    page.open_at(&mut browser, "find=a&dark");
+    assert_eq!(browser.value("document.documentElement.className"), "dark");
+}
+
+#[test]
+fn a_link_with_an_invalid_option_says_so_and_shows_the_usual_view() {
+    let page = Page::render("invalid.html", &failed_run(), &election_and_calls());
+    let Some(mut browser) = Browser::start() else { return };
+    let view = "[$('from').value, $('to').value, $('at').textContent]";
+    page.open_at(&mut browser, "");
+    let usual_view = browser.value(view);
+
+    let invalid =
+        ["view=abc", "view=3", "view=9,2", "view=,5", "at=x", "step=4", "fold=S9", "click=call99"];
+    for option in invalid {
+        page.open_at(&mut browser, option);
+        assert_visible(&mut browser, &[&format!("The address has {option}, but")]);
+        assert_eq!(browser.value(view), usual_view, "{option}");
+    }
+    assert_eq!(browser.problems, [""; 0]);
 }
 
 /// Enough calls for more than a hundred thousand events.
