@@ -89,7 +89,7 @@ where
 
     /// `final_build` is the one that all servers get after the faults.
     fn run(self, final_build: Build) {
-        let schedule = nemesis::schedule(&Limits::default().client_duplicates(true));
+        let schedule = nemesis::schedule(&Limits::harsh().client_duplicates(true));
         let rollout = Rollout::new(schedule.servers);
         let cluster = rollout.start_cluster(self.start);
         cluster.begin("Test: upgrade under faults");
