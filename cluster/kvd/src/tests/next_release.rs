@@ -5,6 +5,7 @@
 //! this test program can play the next release of kvd, and it also runs as a server. It cannot move
 //! to `tests/`, where the library is built without those features.
 
+use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::process::Command;
 use std::sync::Arc;
@@ -12,14 +13,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Parser;
+use labrpc::Method;
 use labrt::JoinHandle;
+use labrt::net::Listener;
 use rig::Servers;
 use serde_json::json;
 
 use crate::client::{Client, Error, base64, number};
-use crate::config::{BackupSettings, Settings};
+use crate::config::Settings;
 use crate::front::Limits;
-use crate::router::{Failure, Outcome, forward};
+use crate::router::{Failure, Outcome, Router};
 use crate::server;
 use crate::store::{Op, OpResult, Range, Txn};
 
@@ -40,12 +43,37 @@ const STALL_TIME: Duration = Duration::from_millis(100);
 struct Options {
     #[command(flatten)]
     settings: Settings,
+    /// Where the server accepts [`Execute`].
+    #[arg(long)]
+    execute_at: SocketAddr,
 }
 
-#[derive(Parser)]
-struct ClientOptions {
-    #[command(flatten)]
-    settings: BackupSettings,
+/// Stands for the commands with which clients of the next release would use its operations.
+struct Execute;
+
+impl Method for Execute {
+    const SERVICE: &'static str = "Front";
+    const METHOD: &'static str = "Execute";
+    type Args = Txn;
+    type Reply = Outcome;
+}
+
+/// The address at which a server of the next release accepts [`Execute`].
+fn execute_address(servers: &Servers, id: usize) -> SocketAddr {
+    servers.addresses[SERVER_IDS.end() + id]
+}
+
+/// Passes the transactions that arrive at `address` to the router, as the front end does.
+fn serve_execute(id: u32, address: SocketAddr, router: Router) -> wire::Endpoint {
+    let front =
+        labrpc::Service::new(Execute::SERVICE).deferred_method::<Execute>(move |txn, caller| {
+            router.anywhere(txn, Box::new(move |outcome| caller.respond(&outcome)));
+        });
+    let options = wire::Options::new("front", id, [(id, address.to_string())].into());
+    let endpoint = wire::Endpoint::start(options).unwrap();
+    endpoint.serve(labrpc::Server::new().add(front));
+    endpoint.listen_on(Listener::bind(&[address]).unwrap()).unwrap();
+    endpoint
 }
 
 /// Not a test, but the process of a server of the next release, which this file starts.
@@ -56,6 +84,7 @@ fn server_process() {
     daemon::logs::start(daemon::logs::Form::Text);
     let config = options.settings.complete().unwrap();
     let (front, service) = server::start(&config, Limits::default()).unwrap();
+    let _endpoint = serve_execute(config.server.id, options.execute_at, service.router.clone());
 
     let stopper = front.stopper();
     let rsm = service.router.rsm().clone();
@@ -87,6 +116,7 @@ fn spawn_server(servers: &Servers, id: usize, build: Build) {
         }
         Build::Next => {
             let mut next = rig::this_test("tests::next_release::server_process");
+            let options = format!("{options} --execute-at {}", execute_address(servers, id));
             servers.spawn(id, next.env(OPTIONS_VARIABLE, options));
         }
     }
@@ -124,19 +154,14 @@ impl Cluster {
         rig::wait_until_ready(self.servers.addresses[id], STEP_TIMEOUT);
     }
 
-    /// Sends a transaction of the next release to one server after the other. Only those of that
-    /// release take it from a client, and they pass it on if another one leads.
+    /// Sends a transaction to one server after the other, until one of the next release answers.
     fn call(&self, op: Op) -> Outcome {
-        let members =
-            ClientOptions::parse_from(["kvd", "--cluster", &self.servers.members(SERVER_IDS)]);
-        let endpoint = wire::Endpoint::start(members.settings.client().unwrap()).unwrap();
+        let front = |id| (id as u32, execute_address(&self.servers, id).to_string());
+        let options = wire::Options::new("front", wire::CLIENT, SERVER_IDS.map(front).collect());
+        let endpoint = wire::Endpoint::start(options).unwrap();
         let began = labrt::now();
         for end in endpoint.ends().iter().cycle() {
-            let (sender, outcome) = labrt::oneshot::channel();
-            forward(end, Txn::of(op.clone()), move |ending| {
-                drop(sender.send(ending.into_outcome()))
-            });
-            match outcome.recv().unwrap() {
+            match end.call::<Execute>(&Txn::of(op.clone())).unwrap_or(Err(Failure::Unknown)) {
                 Err(Failure::Unavailable | Failure::Unknown) if began.elapsed() < STEP_TIMEOUT => {}
                 outcome => return outcome,
             }

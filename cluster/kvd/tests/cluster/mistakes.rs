@@ -24,6 +24,7 @@ fn a_restore_on_one_server_disturbs_no_other() {
     servers.put(1, "old");
 
     // The command would refuse if it could see the others.
+    servers.kill(3);
     let aside = servers.move_data_aside(1);
     for id in [2, 4] {
         servers.signal(id, "STOP");

@@ -67,8 +67,8 @@ impl World {
         }
     }
 
-    /// Runs the command `restore` on a stopped machine, into an empty data directory. The machine is
-    /// attached to `net` meanwhile.
+    /// Runs the command `restore` on a stopped machine, into an empty data directory. The machine
+    /// is attached to `net` meanwhile.
     pub fn run_restore(&mut self, index: usize, backup: &Backup, net: &SimNet) {
         self.machines[index].dir = empty_volume(self.machines[index].id);
         loop {

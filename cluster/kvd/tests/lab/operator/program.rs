@@ -16,7 +16,7 @@ use rsm::exactly_once::Service as _;
 use tally::machine::Tally;
 
 use super::clients::KEYS;
-use super::protocols::Counters;
+use super::protocols::{Counters, kvd_front};
 
 /// The addresses of servers, by id.
 pub type Addresses = BTreeMap<u32, String>;
@@ -87,7 +87,7 @@ impl Program {
     fn run(self, line: &str, process: &Process) -> Exit {
         let words = words(line).map(Into::into);
         match self {
-            Program::Kvd => kvd::command::run(words, process),
+            Program::Kvd => kvd::command::run(words, process, kvd_front),
             Program::Service => App::plain(Counters::default()).run(words, process),
             Program::Tally => App::plain(Tally::default()).run(words, process),
             Program::Jobs => {

@@ -9,9 +9,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use jobs::machine::{Jobs, Query as JobsQuery, Request as JobsRequest};
-use kvd::router::Forward;
+use kvd::router::{Outcome, Router};
 use kvd::store::{Compare, Found, Op, OpResult, Operand, Range, Relation, Txn};
-use labrpc::ClientEnd;
+use labrpc::{ClientEnd, Method};
 use labrt::Instant;
 use labrt::net::Stream;
 use rsm::StateMachine;
@@ -81,9 +81,26 @@ impl Client {
 
 // ---- kvd ----
 
+/// Stands for the client protocols, which need real sockets.
+struct Execute;
+
+impl Method for Execute {
+    const SERVICE: &'static str = "Front";
+    const METHOD: &'static str = "Execute";
+    type Args = Txn;
+    type Reply = Outcome;
+}
+
+/// Passes each transaction to the router, as the real front end does.
+pub fn kvd_front(router: &Router) -> labrpc::Service {
+    let router = router.clone();
+    labrpc::Service::new(Execute::SERVICE).deferred_method::<Execute>(move |txn, caller| {
+        router.anywhere(txn, Box::new(move |outcome| caller.respond(&outcome)));
+    })
+}
+
 fn ask_kvd(server: &ClientEnd, request: Request) -> Option<u64> {
-    let Ok(Ok(reply)) = server.call_within::<Forward>(ATTEMPT_TIMEOUT, &kvd_txn(request).into())
-    else {
+    let Ok(Ok(reply)) = server.call_within::<Execute>(ATTEMPT_TIMEOUT, &kvd_txn(request)) else {
         return None;
     };
     match reply.results.last() {
