@@ -182,11 +182,17 @@ impl<'a> Draft<'a> {
         let mut distinct = Vec::new();
         for &call in calls.iter().rev() {
             let request = self.request_of(call);
-            let next = next_of_sender.insert(call.from, call);
+            let next = next_of_sender.get(&call.from).copied();
+            let is_repeated = next.is_some_and(|next| self.request_of(next) == request);
+            // A failed attempt, such as one during an election, does not interrupt the polling.
+            if self.is_executed(call) || !is_repeated {
+                next_of_sender.insert(call.from, call);
+            }
+
             // An operator that polls acts only on the last reply.
             let is_poll = call.is_answered()
-                && next
-                    .is_some_and(|next| self.is_executed(next) && self.request_of(next) == request);
+                && is_repeated
+                && next.is_some_and(|next| self.is_executed(next));
 
             let is_new = if self.is_executed(call) {
                 !is_poll && seen_replies.insert((call.from, request, call.reply))

@@ -287,6 +287,7 @@ fn a_request_that_reaches_only_one_of_two_groups_is_shown_for_both() {
 fn an_operator_that_polls_shows_only_its_last_reply() {
     let mut trace = trace_with_refusals(|_| r#"Get {"k"}"#.to_owned());
     send_move(&mut trace, SECOND, S0, r#"Move {"k"}"#, Some("not yet"));
+    send_move(&mut trace, 1500 * MS, S0, r#"Move {"k"}"#, None);
     send_move(&mut trace, 2 * SECOND, S0, r#"Move {"k"}"#, Some("finished"));
 
     let report = explain_stuck_get(&trace);
