@@ -1,8 +1,8 @@
 //! The phrases in error messages that are part of the wire protocol. **They must never change.**
 //!
-//! A server in another process sends a [`CallError`](crate::CallError) as text, without an error
-//! code. Clients of every release parse that text to find out whether the handler ran, so after a
-//! rewording they would misjudge whether their request took effect.
+//! A server in another process sends a [`CallError`] as text, without an error code. Clients of
+//! every release parse that text to find out whether the handler ran, so after a rewording they
+//! would misjudge whether their request took effect.
 
 use labgob::Fingerprint;
 
