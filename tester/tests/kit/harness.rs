@@ -15,7 +15,6 @@ mod replicas;
 mod servers;
 mod setup;
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use rsm::exactly_once::{Server, Service};
@@ -31,10 +30,10 @@ type Unordered = std::collections::HashMap<u64, u64>;
 #[derive(Default, PartialEq, Debug, Serialize, Deserialize)]
 struct Counts {
     counts: Unordered,
-    /// The position of this server in the order of starts. It stands for local data such as a
-    /// cache, which differs between the servers and is not part of the replicated state.
+    /// The number of increments since the last restore. It stands for local data such as a cache,
+    /// which differs between the servers and is not part of the replicated state.
     #[serde(skip)]
-    start: u64,
+    increments: u64,
 }
 
 /// Adds one to the counter of this key, and returns its new value.
@@ -45,6 +44,7 @@ impl rsm::typed::Request<Counts> for Increment {
     type Reply = u64;
 
     fn execute(self, machine: &mut Counts) -> u64 {
+        machine.increments += 1;
         let count = machine.counts.entry(self.0).or_default();
         *count += 1;
         *count
@@ -56,13 +56,25 @@ const DIVERGING_KEY: u64 = 77;
 
 /// A bug: it copies a value that differs between the servers into the state.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-struct Diverge;
+enum Diverge {
+    /// Copies the number of the server, with which the name of its node ends.
+    ByServer,
+    /// Copies the field that snapshots lack.
+    ByCache,
+}
 
 impl rsm::typed::Request<Counts> for Diverge {
     type Reply = ();
 
     fn execute(self, machine: &mut Counts) {
-        machine.counts.insert(DIVERGING_KEY, machine.start);
+        let value = match self {
+            Diverge::ByServer => {
+                let node = labrt::Node::current();
+                node.name().rsplit('S').next().unwrap().parse().expect(node.name())
+            }
+            Diverge::ByCache => machine.increments,
+        };
+        machine.counts.insert(DIVERGING_KEY, value);
     }
 }
 
@@ -99,12 +111,9 @@ impl Queries for Counts {
     }
 }
 
-/// Groups of three servers, whose values of `start` count from 1.
+/// Groups of three servers.
 fn start_groups(groups: u64) -> Harness<Server<Counts>> {
-    let starts = AtomicU64::new(1);
-    let new_machine =
-        move |_| Counts { start: starts.fetch_add(1, Ordering::SeqCst), ..Counts::default() };
-    Harness::with_queries(Setup::from(3).groups(groups), new_machine)
+    Harness::with_queries(Setup::from(3).groups(groups), |_| Counts::default())
 }
 
 /// One client with one operation, and the given faults within 12 s.

@@ -157,7 +157,7 @@ fn either_handle_compares_the_replicas_of_the_other() {
     });
     assert_fails("the states of G0.S0 and G0.S1 differ", || {
         let harness = start_groups(1);
-        harness.clerk().request(Diverge).unwrap();
+        harness.clerk().request(Diverge::ByServer).unwrap();
         harness.add_plain(3, |_| Controller::default()).end();
     });
 }

@@ -1,9 +1,8 @@
 //! `Harness::end` lets the replicas catch up, compares their states, and names any difference.
 //!
 //! `start_groups(n)` starts a harness with `n` groups of three servers, which keep a counter for
-//! each key. Each server also has a field `start`, which is not replicated: it is 1 on the first
-//! server to start, 2 on the second, and so on. The buggy request [`Diverge`] copies it into
-//! `counts[77]`. Reports write server 0 of group 1 as `G1.S0`.
+//! each key. The buggy request [`Diverge`] copies a value that is not replicated into `counts[77]`.
+//! Reports write server 0 of group 1 as `G1.S0`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -38,23 +37,22 @@ fn replicas_with_a_hash_map_and_a_cache_are_equal_after_restarts() {
 
 #[test]
 fn replicas_that_differ_fail_the_test() {
-    // The servers of group 1 are the fourth to sixth to start.
     let expected = "the states of G1.S0 and G1.S1 differ after the same log entries: `counts[77]` \
-                    is 4 on G1.S0, but 5 on G1.S1";
+                    is 0 on G1.S0, but 1 on G1.S1";
     let report = report_of(|| {
         let harness = start_groups(2);
         let clerk = &harness.clerks()[1];
         for key in 0..5 {
             assert_eq!(clerk.request(Increment(key)), Ok(1));
         }
-        clerk.request(Diverge).unwrap();
+        clerk.request(Diverge::ByServer).unwrap();
         harness.end();
     });
 
     assert!(report.contains(expected) && !report.contains("snapshot"), "{report}");
 }
 
-/// `start` has its value from the constructor until a snapshot resets it to 0.
+/// A server that restores a snapshot counts `increments` from 0 again.
 #[test]
 fn a_difference_after_a_restore_names_it_and_the_field_that_snapshots_lack() {
     let report = report_of(|| {
@@ -71,14 +69,14 @@ fn a_difference_after_a_restore_names_it_and_the_field_that_snapshots_lack() {
         group.connect_all();
         labrt::sleep(Duration::from_secs(2)); // time for S1 to rejoin
 
-        clerk.request(Diverge).unwrap();
+        clerk.request(Diverge::ByCache).unwrap();
         harness.end();
     });
 
     for expected in [
-        "`counts[77]` is 1 on S0, but 0 on S1",
+        "`counts[77]` is 60 on S0, but ",
         "S1 restarted from a snapshot at ",
-        "hint: snapshots do not preserve `start`",
+        "hint: snapshots do not preserve `increments`",
     ] {
         assert_contains(&report, expected);
     }
