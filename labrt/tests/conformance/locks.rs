@@ -118,38 +118,37 @@ fn a_lock_forwards_debug_and_default_to_its_value() {
     });
 }
 
-/// Without a handover, the waiter would get the lock only if it woke between two turns by chance.
-#[test]
-fn a_loop_that_takes_a_lock_again_at_once_lets_a_waiting_thread_in() {
-    /// Each turn outlasts the interval between two handovers.
-    const TURN_MILLIS: u64 = 20;
-    /// A waiter needs one or two turns. The rest is for a busy machine that is slow to run it.
-    const MAX_TURNS_WAITED: u64 = 50;
-    const VISITS: usize = 5;
-
-    let turns = Arc::new(Mutex::new(0));
-    let (stop, stopped) = channel::bounded::<()>(1);
-    let busy = labrt::spawn({
-        let turns = Arc::clone(&turns);
+/// Unlocks a lock for which another thread has waited for `wait_millis`, and tells whether that
+/// thread has it at once.
+fn is_handed_over(wait_millis: u64) -> bool {
+    let lock = Arc::new(Mutex::new(()));
+    let guard = lock.lock();
+    let (release, released) = channel::bounded::<()>(1);
+    let waiter = labrt::spawn({
+        let lock = Arc::clone(&lock);
         move || {
-            while stopped.try_recv().is_err() {
-                let mut turns = turns.lock();
-                *turns += 1;
-                labrt::sleep(ms(TURN_MILLIS));
-            }
+            let _guard = lock.lock();
+            released.recv().unwrap();
         }
     });
+    labrt::sleep(ms(wait_millis));
 
-    let mut previous = 0;
-    for _ in 0..VISITS {
-        labrt::sleep(ms(TURN_MILLIS / 2)); // so that the loop has the lock again
-        let present = *turns.lock();
-        assert!(
-            present - previous <= MAX_TURNS_WAITED,
-            "it waited for turns {previous}..{present}"
-        );
-        previous = present;
-    }
-    stop.send(()).unwrap();
-    busy.join().unwrap();
+    drop(guard);
+    let is_taken = lock.try_lock().is_none();
+
+    release.send(()).unwrap();
+    waiter.join().unwrap();
+    is_taken
+}
+
+/// Without a handover, the waiter wins now and then by chance. With one, it loses only if a busy
+/// machine has not let it fall asleep yet. So the test asks for a run of wins, and gives the waiter
+/// more time after a loss.
+#[test]
+fn a_thread_that_takes_a_lock_again_at_once_lets_a_waiting_thread_in() {
+    const RUN: usize = 20;
+    const WAITS_MILLIS: [u64; 7] = [10, 25, 50, 100, 250, 500, 1000];
+
+    let always_wins = |wait_millis| (0..RUN).all(|_| is_handed_over(wait_millis));
+    assert!(WAITS_MILLIS.into_iter().any(always_wins));
 }
