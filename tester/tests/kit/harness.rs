@@ -70,7 +70,7 @@ impl rsm::typed::Request<Counts> for Diverge {
         let value = match self {
             Diverge::ByServer => {
                 let node = labrt::Node::current();
-                node.name().rsplit('S').next().unwrap().parse().expect(node.name())
+                node.name().rsplit('-').next().unwrap().parse().expect(node.name())
             }
             Diverge::ByCache => machine.increments,
         };
