@@ -70,7 +70,8 @@ impl rsm::typed::Request<Counts> for Diverge {
         let value = match self {
             Diverge::ByServer => {
                 let node = labrt::Node::current();
-                node.name().rsplit('-').next().unwrap().parse().expect(node.name())
+                let (_, index) = node.name().rsplit_once('-').unwrap();
+                index.parse().expect("a server's name ends with its index")
             }
             Diverge::ByCache => machine.increments,
         };
