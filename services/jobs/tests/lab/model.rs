@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use jobs::machine::{Job, Query, Reply, Request};
+use porcupine::modelling::Outlook;
 use porcupine::{Model, Step};
 
 /// What a client has sent. A request may change the queue, whereas a query only reads it.
@@ -138,5 +139,20 @@ impl Model for JobsModel {
     /// Without this, the search would try every order of a hundred concurrent queries.
     fn read_only(&self, input: &Input, output: Option<&Output>) -> bool {
         matches!((input, output), (Input::Query(_), _) | (_, Some(Output::Reply(Reply::NoJob))))
+    }
+
+    /// Without this, it would try every subset of the concurrent acknowledgements that are late.
+    /// One changes nothing unless a job has its receipt, and no receipt is given out twice.
+    fn outlook(&self, queue: &Queue, input: &Input, output: Option<&Output>) -> Outlook {
+        let (Input::Request(Request::Ack { receipt }), Some(Output::Reply(Reply::TooLate))) =
+            (input, output)
+        else {
+            return Outlook::Unsure;
+        };
+        match queue.id_with_receipt(*receipt) {
+            Some(_) => Outlook::Moves,
+            None if *receipt <= queue.takes => Outlook::Spent,
+            None => Outlook::Idle,
+        }
     }
 }

@@ -8,8 +8,9 @@ use tester::lab_test;
 use crate::HIDE_MS;
 use crate::model::{Input, JobsModel, Output};
 
-/// Receipts count from 1, so one below this number has often been given out.
-const RECEIPTS: u64 = 20;
+/// Receipts count from 1, so one below this number has often been given out. It is small because
+/// the checker must try each subset of the receipts that a crowd acknowledges too late.
+const RECEIPTS: u64 = 6;
 
 fn random_request() -> Request {
     match random_range(0..3) {
