@@ -58,17 +58,6 @@ jobs:
       - name: Grades of both tracks and of typical mistakes
         run: grading/check-mistakes
 
-  # Tests that are built with profile-guided optimisation make the same runs as the others.
-  pgo:
-    runs-on: ubuntu-latest
-    timeout-minutes: 45
-    steps:
-      - uses: actions/checkout@v5
-      - name: Rust
-        run: rustup toolchain install stable --profile minimal --component llvm-tools && rustup default stable
-      - name: Compare the builds
-        run: make determinism LAB=2 SEEDS=3 OTHER_PROFILE=pgo
-
   advisories:
     runs-on: ubuntu-latest
     timeout-minutes: 10

@@ -11,7 +11,6 @@ mod building;
 mod built;
 mod listing;
 mod names;
-mod pgo;
 mod profiles;
 mod project;
 mod selection;
@@ -47,7 +46,7 @@ impl Purpose {
 #[derive(Clone, Debug)]
 pub struct Build {
     pub selection: Selection,
-    /// A profile of the workspace: `test`, `sweep`, `soak`, …, or `pgo`.
+    /// A profile of the workspace, such as `test`, `dev` or `soak`.
     pub profile: String,
 }
 

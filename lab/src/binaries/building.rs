@@ -15,17 +15,14 @@ use anyhow::{Result, bail};
 use super::built::{Binary, Built};
 use super::profiles::QUICK;
 use super::project::{at_root, cargo, packages, whole_workspace_options};
-use super::{Purpose, Selection, pgo};
+use super::{Purpose, Selection};
 
 impl Selection {
-    /// Builds the binaries in a profile of cargo or in `pgo`, if something has changed. Cargo's
-    /// messages go to stderr. With `sweep`, a part's test targets that use no seeds are left out.
+    /// Builds the binaries in a profile of cargo, if something has changed. Cargo's messages go to
+    /// stderr. With `sweep`, a part's test targets that use no seeds are left out.
     pub fn build(&self, profile: &str, sweep: bool) -> Result<Built> {
         if let Selection::Binary(path) = self {
             return Ok(Built { binaries: vec![Binary::prebuilt(path)], library: false });
-        }
-        if profile == pgo::NAME {
-            return pgo::build(self, Purpose::sweep_if(sweep));
         }
         Built::by(self.command(profile, sweep, builds_whole_workspace()?))
     }

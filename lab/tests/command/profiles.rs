@@ -44,8 +44,7 @@ fn every_command_takes_a_part_in_the_same_ways() {
 #[test]
 fn the_name_of_a_test_tells_what_to_build() {
     // More than cargo's default members, which are only the course.
-    const EVERYTHING: &str = " --workspace --exclude=benches --exclude=porcupine \
-                              --exclude=labrpc-tests --exclude=labrt-tests";
+    const EVERYTHING: &str = " --workspace --exclude=benches --exclude=porcupine";
 
     for (arguments, packages) in [
         (&["test", "figure8_3c"][..], " -p raft --test lab"),
