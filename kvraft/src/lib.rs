@@ -32,9 +32,8 @@
 //!
 //! [`labrpc::Group`] wires a new group within one process. If you wire one yourself, add each
 //! server's `services()` to a [`labrpc::Server`], and register that with
-//! [`labrpc::Network::add_server`]. Also call
-//! [`Persister::declare_new`](labrt::Persister::declare_new) on its disk before its first start,
-//! because a server with any other empty disk does not vote until it has caught up with a leader.
+//! [`labrpc::Network::add_server`]. The group gets a leader only if you also
+//! [declare its disks new](labrt::Persister::declare_new).
 //!
 //! # How it works
 //! [`versioned`] is the service of the 2025 labs. Every key has a version, and a Put names the

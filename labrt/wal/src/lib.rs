@@ -7,13 +7,18 @@
 //!   DIR/snapshot-0000000000000003   written under a temporary name, synced, renamed
 //!   DIR/lock
 //! ```
-//! A write is durable when it returns. After a crash, a write is there completely or not at all.
-//! The log keeps accepting writes while a snapshot is being written.
+//! A write is durable when it returns, and writes that wait at the same time share one `fdatasync`
+//! (group commit). After a crash, a write is there completely or not at all. The log keeps
+//! accepting writes while a snapshot is being written. These guarantees assume that the disk keeps
+//! whatever it has reported as synced, and that it writes each 512-byte sector completely or not at
+//! all.
 //!
 //! [`open`] reads everything once. It removes an unfinished last write, and makes this durable
 //! before anything is added. For any other damage it returns an error with file and byte, and
 //! leaves the directory unchanged. After a failed call nothing more is written, and the server must
-//! stop. With [`Options::waits_for_room`], a full disk pauses writes instead of failing them.
+//! stop. Retrying would be unsafe: a failed sync can discard data, and a second sync would then
+//! report success. With [`Options::waits_for_room`], a full disk pauses writes instead of failing
+//! them.
 //!
 //! The directory is opened once, so a volume that is later mounted at its path is never touched. A
 //! write also fails if the path no longer leads to the directory, or if the log file was moved or
@@ -22,7 +27,19 @@
 //! **Never put an older copy of a directory in the place of a damaged one.** The server would have
 //! forgotten votes and entries on which the others rely.
 //!
-//! The files `records.rs`, `sectors.rs` and `snapshots.rs` begin with the format.
+//! # The format
+//!
+//! The format has version 1. A newer build reads the directories of older ones, while a build that
+//! finds a newer version than its own refuses the directory, and reports that version. Each layout
+//! is specified, with its reasons, at the top of the file that implements it:
+//!
+//! | part | file |
+//! |---|---|
+//! | a log file's header, and the kinds of record | `records.rs` |
+//! | sectors, and their chained checksums | `sectors.rs` |
+//! | how a torn write is told from corruption | `log_file.rs` |
+//! | a snapshot file | `snapshots.rs` |
+//! | Raft's term, vote and entries inside the records | `driver/persistence.rs` in the library `raft` |
 //!
 //! # Example
 //! ```

@@ -116,7 +116,8 @@ fn measure_failover(seed: u64, setup: Setup) -> Duration {
     })
 }
 
-/// Checks that no failover takes longer than `limit`.
+/// Checks that no failover takes longer than `limit`, in virtual time. To see the longest one, run
+/// `cargo test -p raft --test disk slow:: -- --nocapture`.
 fn check_longest_failover(setup: &Setup, limit: Duration) {
     let failovers = (0..FAILOVERS).map(|seed| (measure_failover(seed, setup.clone()), seed));
     let (longest, seed) = failovers.max().unwrap();

@@ -2,7 +2,20 @@
 //!
 //! `GROUP` is the number of its group, and is not set for the controller. A group also needs
 //! `CERTS`, and the values of `--cluster` in `CONTROLLER` and, separated by spaces, in `STORES`.
-//! The clusters must have the names `controller`, `store-0`, `store-1` and so on.
+//! The clusters must have the names `controller`, `store-0`, `store-1` and so on. These settings
+//! are environment variables because `App` owns the command line, and `init` and `call` need the
+//! same `GROUP` as `serve`.
+//!
+//! Start each cluster like a group of the bank in docs/services/shards.md. Then this has group 1
+//! pull shard 1:
+//!
+//! ```text
+//! $ control() { store call --name controller --cluster $CONTROLLER --tls $CERTS "$@"; }
+//! $ control '{"Begin":{"shard":1,"to":1}}'
+//! {"Begin":{"owner":0,"epoch":1,"next":1}}
+//! $ until control --query 1 | grep '"owner":1'; do sleep 1; done
+//! {"owner":1,"epoch":1,"next":null}
+//! ```
 
 use std::error::Error;
 use std::process::ExitCode;
