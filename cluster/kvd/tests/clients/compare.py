@@ -3,7 +3,7 @@
 usage: compare.py etcd|redis PORT-OF-THE-ORIGINAL PORT-OF-KVD SEED COUNT
 
 Both servers are on 127.0.0.1, and everything in them is deleted. The known differences
-are those of docs/servers/clients.md. Exit code 1: there is another one.
+are those of cluster/kvd/README.md. Exit code 1: there is another one.
 """
 
 import base64
