@@ -15,19 +15,14 @@
 
 use std::collections::BTreeSet;
 use std::iter::zip;
-use std::ops::Range;
 use std::sync::Arc;
 
-use serde::de::DeserializeOwned;
-
 use super::guess::{Guess, TrialLog};
-use super::reading::{Purpose, ReadOutcome, ReadValue, VersionState, read_and_drop};
+use super::reading::{Purpose, ReadOutcome, ReadValue, VersionState};
 use super::{Definition, Truncation, Version};
 use crate::bytes::Source;
 use crate::error::Cause;
 use crate::fingerprint::Fingerprint;
-use crate::type_info::TypeInfo;
-use crate::{Decoder, NO_LIMIT};
 
 /// All trial readings of a value together may read this many times its size, plus [`SPARE_BYTES`].
 /// If that budget runs out, the value is reported as ambiguous.
@@ -76,38 +71,6 @@ pub(super) fn read_shallow(
             ReadOutcome { result: Err(cause.into()), offset: body.position() }
         }
     }
-}
-
-/// Whether `encoded` has a shallow fingerprint and also fits a version of `T` with fewer fields.
-/// Such a value becomes unreadable once `T` grows, so avoid storing one.
-#[doc(hidden)]
-pub fn is_ambiguous<T: DeserializeOwned + 'static>(encoded: &[u8]) -> bool {
-    let type_info = TypeInfo::of::<T>();
-    let read_value = &mut read_and_drop::<T>;
-    let verdict = type_info.stack.run(|| try_all_versions(type_info, encoded, read_value));
-    matches!(verdict, Some(Verdict::Ambiguous(_)))
-}
-
-/// Compares all readings of `encoded`, even if the current version fits. Returns `None` for
-/// anything but a complete value with a shallow fingerprint of this type.
-fn try_all_versions(
-    type_info: &TypeInfo,
-    encoded: &[u8],
-    read_value: &mut ReadValue<'_>,
-) -> Option<Verdict> {
-    let fingerprint = Fingerprint::of_value(encoded)?;
-    if fingerprint == type_info.fingerprint {
-        return None;
-    }
-    let version = type_info.find_version(fingerprint)?;
-    let shallow = version.shallow.as_ref()?;
-    let Range { start, end } = Decoder::with_limit(encoded, NO_LIMIT).body_range().ok()?;
-    let body = &Source::new(&encoded[..end], start);
-
-    let mut trials =
-        Trials { version: &version, shallow, body, read_value, guess: Guess::default() };
-    let current = trials.try_guess(EMPTY_ELEMENTS_MAX);
-    Some(trials.try_older_versions(&current, EMPTY_ELEMENTS_MAX))
 }
 
 /// The trial readings of one value.

@@ -115,13 +115,6 @@ fn a_shallow_value_is_refused_if_only_two_older_definitions_fit() {
     }
 }
 
-#[test]
-fn a_sender_can_tell_whether_a_value_is_ambiguous() {
-    let is_ambiguous = labgob::is_ambiguous::<BTreeMap<Name, Ledger<grown::Account>>>;
-    assert!(is_ambiguous(&early_frame(SHALLOW_MAP, AMBIGUOUS_LEDGER)));
-    assert!(!is_ambiguous(&early_frame(SHALLOW_MAP, UNAMBIGUOUS_LEDGER)));
-}
-
 /// Neither an alias nor a field without bytes changes how the value is split.
 #[test]
 fn definitions_that_read_a_shallow_value_alike_are_no_conflict() {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use labrpc::{CallError, Method, Service};
+use labrpc::{Method, Service};
 use labrt::fine::AtomicBool;
 use raft::Raft;
 
@@ -57,8 +57,8 @@ fn hand_over(raft: &Raft) {
     let (sender, successors) = labrt::channel::unbounded();
     for (id, member) in raft.other_members() {
         let sender = sender.clone();
-        member.call_then::<HasWithdrawn>(&(), move |answer| {
-            if can_serve(answer) {
+        member.call_then::<HasWithdrawn>(&(), move |has_withdrawn| {
+            if let Ok(false) = has_withdrawn {
                 let _ = sender.try_send(id); // another member may have taken over already
             }
         });
@@ -70,14 +70,5 @@ fn hand_over(raft: &Raft) {
         if raft.transfer_leadership(Some(successor)).is_ok() {
             return;
         }
-    }
-}
-
-fn can_serve(answer: Result<bool, CallError>) -> bool {
-    match answer {
-        Ok(has_withdrawn) => !has_withdrawn,
-        Err(CallError::NoReply) => false,
-        // Releases before 0.2.0 lack the method, and never withdraw.
-        Err(_) => true,
     }
 }

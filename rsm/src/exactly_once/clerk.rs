@@ -156,12 +156,11 @@ impl<M: Service> Clerk<M> {
         servers: Vec<ClientEnd>,
         sessions: NonZeroUsize,
     ) -> Result<Clerk<M>, NoServers> {
-        let sessions = Pool::new(sessions, super::replies::new_session::<M>);
         Ok(Clerk {
             servers: Servers::new(servers.clone())?,
             ends: servers.into(),
             timeout: labrpc::servers::TRY_TIME,
-            sessions,
+            sessions: Pool::new(sessions),
             async_queries: Turns::new(MAX_ASYNC_QUERIES, MAX_QUEUED_CALLS),
             async_waits: Turns::new(MAX_ASYNC_WAITS, 0),
             watcher: None,

@@ -23,7 +23,6 @@ pub(super) struct Pool {
     turns: Turns,
     /// The sessions that no call is using, by their slots in this pool.
     idle: Mutex<BTreeMap<usize, IdleSession>>,
-    new_session: fn() -> Client,
     /// The node that created the clerk.
     home: Node,
 }
@@ -52,14 +51,13 @@ pub(super) struct Lease<'p> {
 }
 
 impl Pool {
-    pub(super) fn new(size: NonZeroUsize, new_session: fn() -> Client) -> Pool {
-        let unused = || IdleSession { client: new_session(), release: None, scratch: Vec::new() };
+    pub(super) fn new(size: NonZeroUsize) -> Pool {
+        let unused = || IdleSession { client: Client::new(), release: None, scratch: Vec::new() };
         let idle: BTreeMap<_, _> = (0..size.get()).map(|slot| (slot, unused())).collect();
         Pool {
             first_id: Mutex::new(idle[&0].client.session()),
             turns: Turns::new(size.get(), MAX_QUEUED_CALLS),
             idle: Mutex::new(idle),
-            new_session,
             home: Node::current(),
         }
     }
@@ -99,7 +97,7 @@ impl Pool {
             let Some(release) = session.release.take() else { continue };
             releases.push(release);
 
-            session.client = (self.new_session)();
+            session.client = Client::new();
             if *slot == 0 {
                 *self.first_id.lock_briefly() = session.client.session();
             }

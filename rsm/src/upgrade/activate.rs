@@ -45,15 +45,6 @@ impl Releases {
         self.record_announcement(release);
         Ok(())
     }
-
-    /// Replaces the *shallow* fingerprints of early builds by full ones. A shallow one omits some
-    /// nested types, so a state that is written with it may be ambiguous.
-    fn full_fingerprints(&self, mut fingerprints: Vec<Fingerprint>) -> Vec<Fingerprint> {
-        for (fingerprint, own) in fingerprints.iter_mut().zip(&self.own.state) {
-            *fingerprint = own.in_full(*fingerprint);
-        }
-        fingerprints
-    }
 }
 
 /// Resets the fields that the old definitions lack, by restoring a snapshot without them.

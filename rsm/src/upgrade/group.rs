@@ -83,6 +83,20 @@ impl Releases {
         !fingerprints.is_empty() && fingerprints != self.own.state_fingerprints()
     }
 
+    /// Replaces the *shallow* fingerprints that releases up to 0.1.4 have stored by full ones. A
+    /// shallow one omits some nested types, so a state that is written with it may be ambiguous.
+    pub(super) fn full_fingerprints(&self, mut fingerprints: Vec<Fingerprint>) -> Vec<Fingerprint> {
+        for (fingerprint, own) in fingerprints.iter_mut().zip(&self.own.state) {
+            *fingerprint = own.in_full(*fingerprint);
+        }
+        fingerprints
+    }
+
+    /// Whether this fingerprint of requests is a [shallow](Releases::full_fingerprints) one.
+    pub(super) fn is_shallow(&self, request_fingerprint: Fingerprint) -> bool {
+        self.own.requests.in_full(request_fingerprint) != request_fingerprint
+    }
+
     /// Marks a group that uses this build's definitions as up to date, without an announcement.
     /// It takes the guard under which the caller has checked that, so that no other release can be
     /// recorded in between.

@@ -10,14 +10,12 @@
 //! | `calls` | callbacks, reads, requests and replies of raft and rsm | one call |
 //! | `served` | reads and answers of `serve` and `serve_read` | one call |
 //! | `queries` | queries, and the values of services with sessions | one call |
-//! | `early_builds` | the trial of an entry with a shallow fingerprint | one call |
 //! | `machines` | the machine's own methods | the server |
 //! | `equipment` | a transport, a medium or a directory | the server |
 //!
 //! `logs` has other tests that read the log.
 
 mod calls;
-mod early_builds;
 mod equipment;
 mod fragile;
 mod logs;
