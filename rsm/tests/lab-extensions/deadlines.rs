@@ -8,6 +8,7 @@ use rsm::{ReadError, Rsm, StateMachine, SubmitError};
 use serde::{Deserialize, Serialize, Serializer};
 use tester::lab_test;
 
+use crate::machines::sums::{Request, announcing, first};
 use crate::support::{start_group, wait_for_leader};
 
 const TIMEOUT: Duration = Duration::from_millis(200);
@@ -15,12 +16,9 @@ const TIMEOUT: Duration = Duration::from_millis(200);
 /// How late a call may return on a busy machine. All delays in these tests are longer.
 const TOLERANCE: Duration = Duration::from_millis(150);
 
+/// Takes nearly a whole [`TIMEOUT`] to encode.
 #[derive(Serialize, Deserialize)]
-enum Request {
-    Quick,
-    /// Takes nearly a whole [`TIMEOUT`] to encode.
-    Slow(#[serde(serialize_with = "encode_slowly")] u64),
-}
+struct SlowRequest(#[serde(serialize_with = "encode_slowly")] u64);
 
 /// Marks the request of a test, as opposed to the samples with which a server checks its types.
 const REAL: u64 = 0x5ca1_ab1e;
@@ -32,16 +30,16 @@ fn encode_slowly<S: Serializer>(value: &u64, serializer: S) -> Result<S::Ok, S::
     value.serialize(serializer)
 }
 
-/// A machine that announces its releases, unless `VERSION` is 0.
 #[derive(Default, Serialize, Deserialize)]
-struct Idle<const VERSION: u32>;
+struct Idle;
 
-impl<const VERSION: u32> StateMachine for Idle<VERSION> {
-    type Request = Request;
-    type Reply = ();
-    const VERSION: u32 = VERSION;
+impl StateMachine for Idle {
+    type Request = SlowRequest;
+    type Reply = u64;
 
-    fn do_op(&mut self, _: Request) {}
+    fn do_op(&mut self, _: SlowRequest) -> u64 {
+        0
+    }
 }
 
 /// Runs `call`, and checks that it returns after `limit`, neither early nor late.
@@ -54,9 +52,9 @@ fn expect_return_after<R>(limit: Duration, call: impl FnOnce() -> R) -> R {
 }
 
 /// Submits `request` to a leader that is cut off before it has committed anything.
-fn submit_to_lone_leader<const VERSION: u32>(request: Request) {
+fn submit_to_lone_leader<M: StateMachine<Reply = u64> + Default>(request: M::Request) {
     let group = Group::new(3);
-    let servers = start_group(&group, Idle::<VERSION>::default);
+    let servers = start_group(&group, M::default);
     let leader = wait_for_leader(&servers);
     group.partition(&[leader]);
 
@@ -69,12 +67,12 @@ fn submit_to_lone_leader<const VERSION: u32>(request: Request) {
 /// The first request of a new group waits while the leader asks the members about their builds.
 #[test]
 fn the_wait_for_an_announcement_counts_towards_the_timeout() {
-    lab_test!(|| submit_to_lone_leader::<1>(Request::Quick));
+    lab_test!(|| submit_to_lone_leader::<announcing::Sum>(Request::Add(1)));
 }
 
 #[test]
 fn the_encoding_of_a_request_counts_towards_the_timeout() {
-    lab_test!(|| submit_to_lone_leader::<0>(Request::Slow(REAL)));
+    lab_test!(|| submit_to_lone_leader::<Idle>(SlowRequest(REAL)));
 }
 
 /// A sole voter confirms a read without waiting for anybody, but its machine may be busy.
@@ -82,9 +80,9 @@ fn the_encoding_of_a_request_counts_towards_the_timeout() {
 fn a_read_in_a_group_of_one_does_not_outwait_its_timeout_for_the_machine() {
     lab_test!(|| {
         let group = Group::new(1);
-        let servers = start_group(&group, Idle::<0>::default);
+        let servers = start_group(&group, first::Sum::default);
         let server = servers[wait_for_leader(&servers)].clone();
-        server.submit(Request::Quick).unwrap();
+        server.submit(Request::Add(1)).unwrap();
 
         let busy = server.clone();
         let holder = tester::spawn(move || busy.with_machine(|_| sleep(5 * TIMEOUT)));

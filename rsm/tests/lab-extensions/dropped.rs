@@ -6,41 +6,11 @@
 use std::time::Duration;
 
 use labrpc::{Network, Service};
-use rsm::{Options, Rsm, StateMachine, timed};
-use serde::{Deserialize, Serialize};
+use rsm::{Options, Rsm, timed};
 use tester::lab_test;
 
-/// A machine that does nothing, but can be run by every kind of server.
-#[derive(Default, Serialize, Deserialize)]
-struct Nothing(u8);
-
-impl StateMachine for Nothing {
-    type Request = u8;
-    type Reply = ();
-
-    fn do_op(&mut self, _: u8) {}
-}
-
-impl rsm::exactly_once::Service for Nothing {
-    const NAME: &'static str = "Nothing";
-}
-
-impl rsm::queries::Queries for Nothing {
-    type Query = ();
-    type Answer = ();
-
-    fn query(&self, (): &()) -> Option<()> {
-        None
-    }
-}
-
-impl timed::Timed for Nothing {
-    fn advance(&mut self, _: timed::LogTime) {}
-
-    fn next_deadline(&self) -> Option<timed::LogTime> {
-        None
-    }
-}
+use crate::machines::tickets::{Request, Tickets};
+use crate::machines::timed_offices::old::Office;
 
 fn single_server_options() -> Options {
     let peers = vec![Network::new().make_end("me").unwrap()];
@@ -65,18 +35,18 @@ fn a_server_stops_with_its_last_handle_or_service() {
     lab_test!(|| {
         // Each function keeps one part of a server, and drops the rest.
         type Part = Box<dyn Send>;
-        let parts: [fn(Rsm<Nothing>) -> Part; 3] = [
+        let parts: [fn(Rsm<Tickets>) -> Part; 3] = [
             |rsm| Box::new(rsm),
-            |rsm| Box::new(rsm.services(Service::new("Nothing"))),
+            |rsm| Box::new(rsm.services(Service::new("Tickets"))),
             |rsm| Box::new(rsm.raft().clone()),
         ];
         for part in parts {
-            let rsm = Rsm::start(single_server_options(), Nothing::default()).unwrap();
+            let rsm = Rsm::start(single_server_options(), Tickets::default()).unwrap();
             check_runs_while_held(rsm.raft().unowned(), part(rsm));
         }
 
         // The task that writes the ticks of a timed server must not keep it alive either.
-        let server = timed::Server::start(single_server_options(), Nothing::default()).unwrap();
+        let server = timed::Server::start(single_server_options(), Office::default()).unwrap();
         check_runs_while_held(server.rsm().raft().unowned(), server);
     });
 }
@@ -86,11 +56,11 @@ fn a_server_stops_with_its_last_handle_or_service() {
 #[test]
 fn a_dropped_server_still_calls_back_for_its_queued_requests() {
     const ROUNDS: usize = 20;
-    const REQUESTS: u8 = 50;
+    const REQUESTS: usize = 50;
 
     lab_test!(|| {
         for _ in 0..ROUNDS {
-            let rsm = Rsm::start(single_server_options(), Nothing::default()).unwrap();
+            let rsm = Rsm::start(single_server_options(), Tickets::default()).unwrap();
             while !rsm.raft().state().is_leader() {
                 labrt::sleep(Duration::from_millis(50));
             }
@@ -98,9 +68,9 @@ fn a_dropped_server_still_calls_back_for_its_queued_requests() {
             // With room for only one request in the log, the others wait in the queue.
             rsm.set_max_unexecuted(1);
             let mut outcomes = Vec::new();
-            for request in 0..REQUESTS {
+            for _ in 0..REQUESTS {
                 let (sender, receiver) = labrt::oneshot::channel();
-                rsm.submit_for_client(request, move |outcome| _ = sender.send(outcome));
+                rsm.submit_for_client(Request::Take, move |outcome| _ = sender.send(outcome));
                 outcomes.push(receiver);
             }
 

@@ -8,34 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use labrpc::LinkFaults;
-use rsm::exactly_once::{CallError, Clerk, ExactlyOnce, Numbered, Server, Service};
+use rsm::exactly_once::{CallError, Clerk, ExactlyOnce, Numbered, Server};
 use rsm::sessions::{RequestId, SessionId, Stamp};
 use rsm::{Snapshot as _, StateMachine};
-use serde::{Deserialize, Serialize};
 use tester::safety::check_snapshots;
 use tester::{Cluster, ClusterOptions, assert_eq, hosted, lab_test};
 
+use crate::machines::tickets::{Request, Tickets};
 use crate::support::{
     GROUP_SIZE, Servers, cluster_with_handles, new_client_ends, restart_server, server_options,
 };
-
-/// Returns consecutive numbers, so that a second execution of a request is visible.
-#[derive(Default, Serialize, Deserialize)]
-struct Tickets(u64);
-
-impl StateMachine for Tickets {
-    type Request = ();
-    type Reply = u64;
-
-    fn do_op(&mut self, (): ()) -> u64 {
-        self.0 += 1;
-        self.0
-    }
-}
-
-impl Service for Tickets {
-    const NAME: &'static str = "Tickets";
-}
 
 /// A session window of more requests than a test sends, so that no session expires.
 const LONG_WINDOW: u64 = 1000;
@@ -74,7 +56,7 @@ fn new_clerk(cluster: &Cluster) -> Clerk<Tickets> {
 
 /// Makes a call that must succeed, whatever the faults.
 fn take_ticket(clerk: &Clerk<Tickets>) -> u64 {
-    match clerk.call_until(labrt::now() + CALL_TIMEOUT, ()) {
+    match clerk.call_until(labrt::now() + CALL_TIMEOUT, Request::Take) {
         Ok(ticket) => ticket,
         Err(CallError::TimedOut) => panic!("a call has no reply at its deadline, after 60 s"),
         Err(error) => panic!("a call gave {error:?}: a copy must get the reply to its original"),
@@ -139,7 +121,11 @@ fn sessions_of_departed_clients_are_freed() {
         const WINDOW: u64 = 10;
         let (cluster, servers) = start_cluster(WINDOW, Network::Reliable);
         for number in 1..=5 * WINDOW {
-            assert_eq!(new_clerk(&cluster).call(()), Ok(number), "a new client each time");
+            assert_eq!(
+                new_clerk(&cluster).call(Request::Take),
+                Ok(number),
+                "a new client each time"
+            );
         }
 
         // Let the followers catch up, and compare their tables.
@@ -167,12 +153,12 @@ fn a_call_ends_at_its_deadline() {
     lab_test!(|| {
         let (cluster, _) = start_cluster(LONG_WINDOW, Network::Reliable);
         let clerk = new_clerk(&cluster);
-        assert_eq!(clerk.call(()), Ok(1));
+        assert_eq!(clerk.call(Request::Take), Ok(1));
 
         cluster.group(0).shutdown_server(0);
         cluster.group(0).shutdown_server(1);
         let begun = labrt::now();
-        let outcome = clerk.call_until(begun + TIMEOUT, ());
+        let outcome = clerk.call_until(begun + TIMEOUT, Request::Take);
 
         assert_eq!(outcome, Err(CallError::TimedOut));
         let took = begun.elapsed();
@@ -205,7 +191,7 @@ fn a_snapshot_has_all_answers() {
             let number = numbers[session];
             let opened = Stamp::ZERO;
             let session = SessionId::new(session as u64);
-            Numbered { id: RequestId { session, opened, number }, request: () }
+            Numbered { id: RequestId { session, opened, number }, request: Request::Take }
         });
         check_snapshots(new_machine(), restart, ExactlyOnce::do_op, calls);
     });

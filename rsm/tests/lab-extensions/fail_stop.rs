@@ -4,65 +4,15 @@
 
 use std::time::Duration;
 
-use rsm::{
-    Error, MAX_REQUEST_BYTES, Options, RestoreError, Rsm, Snapshot, StateMachine, SubmitError,
-};
-use serde::{Deserialize, Serialize};
+use rsm::{Error, MAX_REQUEST_BYTES, Options, Rsm, SubmitError};
 use tester::verdicts::Backend;
 use tester::{Cluster, ClusterOptions, TestOptions, assert_eq, hosted, lab_test};
 
+use crate::machines::scripted::{INCREMENT, Scripted};
 use crate::support::{GROUP_SIZE, Servers, cluster_with_handles, server_options};
 
 /// Long enough for an election and a commit, even on a loaded machine.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The snapshot at which `restore` panics.
-const POISONED_SNAPSHOT: &[u8] = b"panic";
-
-/// The smallest request that adds one.
-const ADD: Request = Request::Add(Vec::new());
-
-#[derive(Clone, Serialize, Deserialize)]
-enum Request {
-    /// Adds one to the count. The bytes only make the request larger.
-    Add(Vec<u8>),
-    /// The machine of the server with this number panics.
-    PanicOn(usize),
-}
-
-/// Counts, and panics on request.
-struct FaultyCounter {
-    me: usize,
-    count: u64,
-    /// Whether `snapshot` panics.
-    snapshot_panics: bool,
-}
-
-impl StateMachine for FaultyCounter {
-    type Request = Request;
-    type Reply = u64;
-
-    fn do_op(&mut self, request: Request) -> u64 {
-        match request {
-            Request::PanicOn(server) => assert_ne!(server, self.me, "a fault of this machine"),
-            Request::Add(_) => {}
-        }
-        self.count += 1;
-        self.count
-    }
-}
-
-impl Snapshot for FaultyCounter {
-    fn snapshot(&self) -> Vec<u8> {
-        assert!(!self.snapshot_panics, "a fault of snapshots");
-        self.count.snapshot()
-    }
-
-    fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        assert_ne!(snapshot, POISONED_SNAPSHOT, "a fault of restoring");
-        self.count.restore(snapshot)
-    }
-}
 
 /// Whether the servers of a test take snapshots.
 #[derive(Clone, Copy, PartialEq)]
@@ -72,7 +22,7 @@ enum Snapshots {
     PanicOn(usize),
 }
 
-fn start_cluster(snapshots: Snapshots) -> (Cluster, Servers<Rsm<FaultyCounter>>) {
+fn start_cluster(snapshots: Snapshots) -> (Cluster, Servers<Rsm<Scripted>>) {
     let max_raft_state = match snapshots {
         Snapshots::Off => None,
         Snapshots::PanicOn(_) => Some(500),
@@ -80,8 +30,14 @@ fn start_cluster(snapshots: Snapshots) -> (Cluster, Servers<Rsm<FaultyCounter>>)
     let cluster_options = ClusterOptions::new(GROUP_SIZE);
     let (cluster, servers) = cluster_with_handles(cluster_options, move |setup, servers| {
         let me = setup.me;
-        let machine =
-            FaultyCounter { me, count: 0, snapshot_panics: snapshots == Snapshots::PanicOn(me) };
+        let machine = Scripted::default();
+        if snapshots == Snapshots::PanicOn(me) {
+            // The round trip of the initial state, whose count is 0, must succeed.
+            machine.in_snapshot.set(|count| {
+                assert_eq!(count, 0, "a fault of snapshots");
+                Ok(())
+            });
+        }
         let rsm = Rsm::start(server_options(setup, max_raft_state), machine)
             .unwrap_or_else(|error| panic!("server {me}: {error}"));
         servers.insert(me, rsm.clone());
@@ -93,11 +49,11 @@ fn start_cluster(snapshots: Snapshots) -> (Cluster, Servers<Rsm<FaultyCounter>>)
 
 /// Tries the servers in turn until one adds to the count, and returns the new count. Gives up after
 /// [`REQUEST_TIMEOUT`].
-fn add(servers: &Servers<Rsm<FaultyCounter>>) -> Option<u64> {
+fn add(servers: &Servers<Rsm<Scripted>>) -> Option<u64> {
     let begun = labrt::now();
     while begun.elapsed() < REQUEST_TIMEOUT {
         for server in servers.all() {
-            if let Ok(count) = server.submit_within(Duration::from_secs(1), ADD) {
+            if let Ok(count) = server.submit_within(Duration::from_secs(1), INCREMENT) {
                 return Some(count);
             }
         }
@@ -106,7 +62,7 @@ fn add(servers: &Servers<Rsm<FaultyCounter>>) -> Option<u64> {
     None
 }
 
-fn find_leader(servers: &Servers<Rsm<FaultyCounter>>) -> usize {
+fn find_leader(servers: &Servers<Rsm<Scripted>>) -> usize {
     servers
         .all()
         .iter()
@@ -129,12 +85,13 @@ fn a_leader_whose_machine_panics_stops() {
 
         let leader = find_leader(&servers);
         let failing = servers.all()[leader].clone();
+        failing.with_machine(|machine| machine.in_do_op.set(|_| panic!("a fault of this machine")));
         let waiting = failing.clone();
-        let caller = labrt::spawn(move || waiting.submit(Request::PanicOn(leader)));
+        let caller = labrt::spawn(move || waiting.submit(INCREMENT));
         assert_eq!(caller.join().unwrap(), Err(SubmitError::ShutDown));
 
         assert!(!failing.raft().state().is_leader(), "a server that failed must not lead");
-        let later = failing.submit(ADD);
+        let later = failing.submit(INCREMENT);
         assert_eq!(later, Err(SubmitError::ShutDown));
         assert!(add(&servers).is_some(), "two of three servers are well");
         cluster.cleanup();
@@ -153,7 +110,7 @@ fn a_server_whose_snapshot_panics_stops() {
         // A follower applies commands later than its leader; on a busy machine, much later.
         let failing = servers.all()[0].clone();
         let begun = labrt::now();
-        while failing.submit_within(REQUEST_TIMEOUT, ADD) != Err(SubmitError::ShutDown) {
+        while failing.submit_within(REQUEST_TIMEOUT, INCREMENT) != Err(SubmitError::ShutDown) {
             assert!(begun.elapsed() < REQUEST_TIMEOUT, "it still serves");
             labrt::sleep(Duration::from_millis(20));
         }
@@ -161,14 +118,14 @@ fn a_server_whose_snapshot_panics_stops() {
     });
 }
 
-/// Runs a Raft of one server, without a machine, until it has saved [`POISONED_SNAPSHOT`].
-fn save_poisoned_snapshot(peers: Vec<labrpc::ClientEnd>, persister: labrt::Persister) {
+/// Runs a Raft of one server, without a machine, until it has saved a snapshot.
+fn save_a_snapshot(peers: Vec<labrpc::ClientEnd>, persister: labrt::Persister) {
     let options = raft::Options { peers, me: 0, persister, tuning: Default::default() };
     let (raft, applied) = raft::Raft::start(options).unwrap();
     while raft.propose("entry").is_err() {
         labrt::sleep(Duration::from_millis(10));
     }
-    raft.snapshot(applied.recv().unwrap().index(), POISONED_SNAPSHOT.to_vec());
+    raft.snapshot(applied.recv().unwrap().index(), b"state".to_vec());
     raft.kill();
 }
 
@@ -179,9 +136,10 @@ fn a_server_whose_restore_panics_does_not_start() {
         let network = labrpc::Network::new();
         let peers = vec![network.make_end("self").unwrap()];
         let persister = crate::support::new_disk();
-        save_poisoned_snapshot(peers.clone(), persister.clone());
+        save_a_snapshot(peers.clone(), persister.clone());
 
-        let machine = FaultyCounter { me: 0, count: 0, snapshot_panics: false };
+        let machine = Scripted::default();
+        machine.in_first_restore.set(|_| panic!("a fault of restoring"));
         let options =
             Options { peers, me: 0, persister, max_raft_state: None, tuning: Default::default() };
         match Rsm::start(options, machine) {
@@ -203,12 +161,12 @@ fn requests_have_a_limit() {
         let server = servers.all()[find_leader(&servers)].clone();
 
         let before = server.raft().persist_bytes();
-        let large = server.submit(Request::Add(vec![1; MAX_REQUEST_BYTES]));
+        let large = server.submit(vec![1; MAX_REQUEST_BYTES]);
         assert!(matches!(large, Err(SubmitError::TooLarge { limit: MAX_REQUEST_BYTES, .. })));
         assert_eq!(server.raft().persist_bytes(), before, "nothing was proposed");
 
         // A request of 3 MiB must work, even as a sequence, which takes more memory than bytes do.
-        assert_eq!(server.submit(Request::Add(vec![1; 3 << 20])), Ok(2));
+        assert_eq!(server.submit(vec![1; 3 << 20]), Ok(2));
 
         cluster.group(0).shutdown();
         cluster.group(0).start_servers();
@@ -225,7 +183,7 @@ fn a_submit_after_a_kill_is_told() {
         assert!(add(&servers).is_some());
         for server in servers.all() {
             server.kill();
-            assert_eq!(server.submit(ADD), Err(SubmitError::ShutDown));
+            assert_eq!(server.submit(INCREMENT), Err(SubmitError::ShutDown));
             let read = server.read(REQUEST_TIMEOUT, |machine| machine.count);
             assert_eq!(read, Err(rsm::ReadError::ShutDown));
         }

@@ -8,39 +8,9 @@ use std::time::Duration;
 use labrpc::{Group, Host, LinkFaults};
 use rsm::exactly_once::{CallError, Clerk, Server, Service};
 
+use crate::machines::offices::build_3::Request;
+use crate::machines::offices::{build_2 as old, build_3 as new};
 use crate::seeds::for_seeds;
-
-/// Defines a build of a machine that counts all requests other than `Count`.
-macro_rules! build {
-    ($build:ident, further_requests: [$($variant:ident)*]) => {
-        mod $build {
-            use serde::{Deserialize, Serialize};
-
-            #[derive(Clone, Serialize, Deserialize)]
-            pub enum Request { Count, $($variant),* }
-
-            #[derive(Default, Serialize, Deserialize)]
-            pub struct Payments(u64);
-
-            impl rsm::StateMachine for Payments {
-                type Request = Request;
-                type Reply = u64;
-
-                fn do_op(&mut self, request: Request) -> u64 {
-                    self.0 += u64::from(!matches!(request, Request::Count));
-                    self.0
-                }
-            }
-
-            impl super::Service for Payments {
-                const NAME: &'static str = "Payments";
-            }
-        }
-    };
-}
-
-build!(old, further_requests: []);
-build!(new, further_requests: [Pay]);
 
 /// Longer than a clerk needs to give up on one attempt, and to have another one rejected.
 const DELAY: Duration = Duration::from_secs(15);
@@ -64,9 +34,11 @@ fn start<M: Service + Default>(host: &Host) -> Server<M> {
 /// A group whose servers have the new build, apart from [`LAST`].
 struct Rollout {
     group: Group,
-    clerk: Clerk<new::Payments>,
-    upgraded: Vec<Server<new::Payments>>,
-    last: Server<old::Payments>,
+    clerk: Clerk<new::Office>,
+    upgraded: Vec<Server<new::Office>>,
+    last: Server<old::Office>,
+    /// The number of requests before the new one.
+    last_ticket: u64,
 }
 
 impl Rollout {
@@ -74,21 +46,21 @@ impl Rollout {
     fn begin() -> Rollout {
         let group = Group::new(3);
         let hosts = group.hosts();
-        let clerk = Clerk::<new::Payments>::new(group.ends()).unwrap();
-        let old_servers: Vec<Server<old::Payments>> = hosts.iter().map(start).collect();
-        clerk.call(new::Request::Count).unwrap();
+        let clerk = Clerk::<new::Office>::new(group.ends()).unwrap();
+        let old_servers: Vec<Server<old::Office>> = hosts.iter().map(start).collect();
+        clerk.call(Request::Old).unwrap();
 
         for (host, server) in hosts.iter().zip(old_servers) {
             host.stop_serving();
             server.kill();
         }
         let upgraded = hosts[..LAST].iter().map(start).collect();
-        clerk.call(new::Request::Count).unwrap();
+        clerk.call(Request::Old).unwrap();
 
         let last = start(&hosts[LAST]);
         labrt::sleep(Duration::from_secs(1));
-        clerk.call(new::Request::Count).unwrap();
-        Rollout { group, clerk, upgraded, last }
+        let last_ticket = clerk.call(Request::Old).unwrap();
+        Rollout { group, clerk, upgraded, last, last_ticket }
     }
 
     fn stop_last_server(&self) {
@@ -98,7 +70,7 @@ impl Rollout {
 
     /// Gives the link from the clerk to the leader these faults, for the next attempt only.
     fn disturb_next_attempt(&self, faults: LinkFaults) {
-        let leads = |server: &Server<new::Payments>| server.rsm().raft().state().is_leader();
+        let leads = |server: &Server<new::Office>| server.rsm().raft().state().is_leader();
         let link = format!("client>S{}", self.upgraded.iter().position(leads).unwrap());
         let network = self.group.network().clone();
         network.set_link(link.as_str(), faults).unwrap();
@@ -107,16 +79,18 @@ impl Rollout {
         });
     }
 
-    fn pay(&self) -> Result<u64, CallError> {
-        self.clerk.call(new::Request::Pay)
+    fn send_new_request(&self) -> Result<u64, CallError> {
+        self.clerk.call(Request::Fourth)
     }
 
-    /// Upgrades the last server, waits for any late copy, and returns the number of payments.
+    /// Upgrades the last server, waits for any late copy, and returns how often the new request
+    /// was executed.
     fn finish(mut self) -> u64 {
         self.stop_last_server();
         self.upgraded.push(start(&self.group.hosts()[LAST]));
         labrt::sleep(2 * DELAY);
-        self.clerk.call(new::Request::Count).unwrap()
+        let next_ticket = self.clerk.call(Request::Old).unwrap();
+        next_ticket - self.last_ticket - 1
     }
 }
 
@@ -124,7 +98,7 @@ impl Rollout {
 fn a_request_whose_only_copy_is_rejected_is_never_executed() {
     for_seeds(5, |_| {
         let rollout = Rollout::begin();
-        let outcome = rollout.pay();
+        let outcome = rollout.send_new_request();
         assert!(matches!(outcome, Err(CallError::Rejected(_))), "{outcome:?}");
         assert_eq!(rollout.finish(), 0);
     });
@@ -141,7 +115,7 @@ fn a_rejected_retry_does_not_speak_for_a_delayed_attempt() {
         }
         rollout.disturb_next_attempt(LinkFaults { latency: DELAY, ..LinkFaults::default() });
 
-        let outcome = rollout.pay();
+        let outcome = rollout.send_new_request();
         assert!(matches!(outcome, Err(CallError::RetryRejected(_))), "{outcome:?}");
         assert_eq!(rollout.finish(), 1);
     });
@@ -152,7 +126,7 @@ fn a_rejection_does_not_speak_for_a_duplicate() {
     for_seeds(5, |_| {
         let rollout = Rollout::begin();
         rollout.disturb_next_attempt(LinkFaults { duplicate: 1.0, ..LinkFaults::default() });
-        let outcome = rollout.pay();
+        let outcome = rollout.send_new_request();
         assert!(matches!(outcome, Err(CallError::RetryRejected(_))), "{outcome:?}");
     });
 }

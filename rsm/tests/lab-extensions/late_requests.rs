@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use labrpc::{Group, LinkFaults, Method};
+use labrpc::{Group, LinkFaults};
 use rsm::exactly_once::{CallError, Clerk, Server, Service};
-use rsm::typed::{Accepts, Request};
-use rsm::{Options, Rsm, StateMachine};
-use serde::{Deserialize, Serialize};
+use rsm::{Options, Rsm};
 use tester::{assert_eq, lab_test};
+
+use crate::machines::tickets::{Request, TicketRpc, Tickets};
 
 /// How long a caller waits for its reply.
 const TIMEOUT: Duration = Duration::from_millis(200);
@@ -18,55 +18,6 @@ const DELAY: Duration = Duration::from_secs(1);
 
 /// The name that a [`Group`] gives to the link from its client to server 0.
 const CLIENT_TO_SERVER: &str = "client>S0";
-
-/// The replicated state: how many requests have been executed.
-#[derive(Default, Serialize, Deserialize)]
-struct Counter(u64);
-
-/// The counter's only request. Its reply is empty, because the tests read the counter directly.
-#[derive(Clone, Serialize, Deserialize)]
-struct Increment;
-
-impl StateMachine for Counter {
-    type Request = Increment;
-    type Reply = ();
-
-    fn do_op(&mut self, request: Increment) {
-        request.execute(self);
-    }
-}
-
-/// Lets a [`Server`] offer the counter to clerks with sessions.
-impl Service for Counter {
-    const NAME: &'static str = "Counter";
-}
-
-impl Request<Counter> for Increment {
-    type Reply = ();
-
-    fn execute(self, counter: &mut Counter) {
-        counter.0 += 1;
-    }
-}
-
-/// Converts to and from the machine's own request and reply types, which are the same ones here.
-impl Accepts<Increment> for Counter {
-    fn request(request: Increment) -> Increment {
-        request
-    }
-
-    fn reply(_empty: ()) {}
-}
-
-/// The RPC method that carries an [`Increment`] without a session.
-struct IncrementRpc;
-
-impl Method for IncrementRpc {
-    const SERVICE: &'static str = "Counter";
-    const METHOD: &'static str = "Increment";
-    type Args = Increment;
-    type Reply = ();
-}
 
 /// The options of the group's only server.
 fn options(group: &Group) -> Options {
@@ -91,35 +42,34 @@ fn delay_requests(group: &Group) {
 fn a_late_rpc_is_executed() {
     lab_test!(|| {
         let group = Group::new(1);
-        let rsm = Rsm::start(options(&group), Counter::default()).unwrap();
-        // The caller will have timed out, so the reply need not say how the request ended.
-        let service = rsm.serve::<IncrementRpc>(labrpc::Service::new(Counter::NAME), |_outcome| ());
+        let rsm = Rsm::start(options(&group), Tickets::default()).unwrap();
+        let service = rsm.serve::<TicketRpc>(labrpc::Service::new(Tickets::NAME), Result::ok);
         group.hosts()[0].serve(rsm.services(service));
         while !rsm.raft().state().is_leader() {
             labrt::sleep(TIMEOUT);
         }
 
         delay_requests(&group);
-        assert!(group.ends()[0].call_within::<IncrementRpc>(TIMEOUT, &Increment).is_err());
+        assert!(group.ends()[0].call_within::<TicketRpc>(TIMEOUT, &Request::Take).is_err());
 
         labrt::sleep(2 * DELAY);
-        assert_eq!(rsm.with_machine(|counter| counter.0), 1);
+        assert_eq!(rsm.with_machine(|tickets| tickets.0), 1);
         rsm.kill();
     });
 }
 
-/// The request comes from a clerk, which has opened its session with an earlier increment.
+/// The request comes from a clerk, which has opened its session with an earlier request.
 #[test]
 fn a_late_request_of_a_session_is_executed() {
     lab_test!(|| {
         let group = Group::new(1);
-        let server = Server::start(options(&group), Counter::default()).unwrap();
+        let server = Server::start(options(&group), Tickets::default()).unwrap();
         group.hosts()[0].serve(server.services());
-        let clerk = Clerk::<Counter>::new(group.ends()).unwrap();
-        clerk.call(Increment).unwrap();
+        let clerk = Clerk::<Tickets>::new(group.ends()).unwrap();
+        clerk.call(Request::Take).unwrap();
 
         delay_requests(&group);
-        assert_eq!(clerk.call_within(TIMEOUT, Increment), Err(CallError::TimedOut));
+        assert_eq!(clerk.call_within(TIMEOUT, Request::Take), Err(CallError::TimedOut));
 
         labrt::sleep(2 * DELAY);
         assert_eq!(server.rsm().with_machine(|state| state.machine().0), 2);

@@ -5,63 +5,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rsm::exactly_once::{CallError, Clerk, Server, Service};
-use rsm::{RestoreError, Snapshot, StateMachine};
 use tester::{Cluster, ClusterOptions, TestOptions, assert_eq, hosted, lab_test};
 
+use crate::machines::counters::{Counters, Restoring};
+use crate::machines::tickets::{Request, Tickets};
 use crate::support::{GROUP_SIZE, Servers, cluster_with_handles, new_client_ends, server_options};
 
 /// The server whose machine fails to restore any snapshot.
 const BROKEN_SERVER: usize = 2;
 
-/// A request that takes no time to execute.
-const INSTANT_REQUEST: u64 = 0;
-
-/// A machine that sleeps for as long as each request says, and returns consecutive numbers.
-struct Tickets {
-    me: usize,
-    count: u64,
-}
-
-impl StateMachine for Tickets {
-    /// The duration of the request, in milliseconds.
-    type Request = u64;
-    type Reply = u64;
-
-    fn do_op(&mut self, millis: u64) -> u64 {
-        if millis > 0 {
-            labrt::sleep(Duration::from_millis(millis));
-        }
-        self.count += 1;
-        self.count
-    }
-}
-
-impl Snapshot for Tickets {
-    fn snapshot(&self) -> Vec<u8> {
-        self.count.snapshot()
-    }
-
-    fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        if self.me == BROKEN_SERVER {
-            return self.count.restore(&[]); // an empty snapshot cannot be decoded
-        }
-        self.count.restore(snapshot)
-    }
-}
-
-impl Service for Tickets {
-    const NAME: &'static str = "Tickets";
-}
-
-fn start_cluster(
+/// Starts three servers, whose machines `new_machine` creates from their indexes.
+fn start_cluster<M: Service>(
     title: &str,
     max_raft_state: Option<usize>,
-) -> (Cluster, Servers<Server<Tickets>>, Clerk<Tickets>) {
+    new_machine: fn(usize) -> M,
+) -> (Cluster, Servers<Server<M>>, Clerk<M>) {
     let cluster_options = ClusterOptions::new(GROUP_SIZE);
     let (cluster, servers) = cluster_with_handles(cluster_options, move |setup, servers| {
         let me = setup.me;
         let options = server_options(setup, max_raft_state);
-        let server = Server::start(options, Tickets { me, count: 0 }).unwrap();
+        let server = Server::start(options, new_machine(me)).unwrap();
         servers.insert(me, server.clone());
         vec![hosted(server.services(), move || server.kill())]
     });
@@ -74,16 +37,15 @@ fn start_cluster(
 #[test]
 fn a_request_that_outlasts_the_timeout_of_its_server_is_not_rejected() {
     lab_test!(|| {
-        let (cluster, servers, clerk) = start_cluster("Test: a slow request", None);
-        assert_eq!(clerk.call(INSTANT_REQUEST), Ok(1));
+        let (cluster, servers, clerk) = start_cluster("Test: a slow request", None, |_| Tickets(0));
+        assert_eq!(clerk.call(Request::Take), Ok(1));
 
         // A server waits ten timeouts for the execution of a committed request, here 1 s.
         for server in servers.all() {
             server.rsm().set_timeout(Duration::from_millis(100));
         }
-        let slow_request_millis = 1500;
-        let outcome = clerk.call(slow_request_millis);
-        let next = clerk.call(INSTANT_REQUEST);
+        let outcome = clerk.call(Request::Work { millis: 1500 });
+        let next = clerk.call(Request::Take);
 
         if let Err(CallError::Rejected(why)) = &outcome {
             assert_eq!(next, Ok(2), "a request was executed, but got Rejected: {why}");
@@ -103,14 +65,16 @@ fn a_task_that_gives_up_takes_no_turn_of_another() {
     const AMPLE_TIME: Duration = Duration::from_secs(5);
 
     lab_test!(TestOptions::default().without_pauses(), || {
-        let (cluster, _, clerk) = start_cluster("Test: a queue at a shared clerk", None);
-        assert_eq!(clerk.call(INSTANT_REQUEST), Ok(1));
+        let (cluster, _, clerk) =
+            start_cluster("Test: a queue at a shared clerk", None, |_| Tickets(0));
+        assert_eq!(clerk.call(Request::Take), Ok(1));
 
         let clerk = Arc::new(clerk);
         let call_after = |delay: Duration, timeout: Duration| {
             labrt::sleep(delay);
             let clerk = Arc::clone(&clerk);
-            tester::spawn(move || clerk.call_until(labrt::now() + timeout, REQUEST_MILLIS))
+            let request = Request::Work { millis: REQUEST_MILLIS };
+            tester::spawn(move || clerk.call_until(labrt::now() + timeout, request))
         };
 
         // The last call arrives and gives up while the second one is being executed.
@@ -132,15 +96,19 @@ fn a_task_that_gives_up_takes_no_turn_of_another() {
 fn a_server_that_cannot_restore_a_delivered_snapshot_stops() {
     const MAX_RAFT_STATE: usize = 500;
     const MISSED_REQUESTS: u64 = 50;
+    const CLIENT: usize = 0;
 
     lab_test!(|| {
+        let new_machine = |me| {
+            Counters::new(if me == BROKEN_SERVER { Restoring::Fails } else { Restoring::Works })
+        };
         let (cluster, servers, clerk) =
-            start_cluster("Test: an unreadable snapshot", Some(MAX_RAFT_STATE));
+            start_cluster("Test: an unreadable snapshot", Some(MAX_RAFT_STATE), new_machine);
 
         // The server misses so many requests that it needs a snapshot.
         cluster.group(0).disconnect_all(BROKEN_SERVER);
         for count in 1..=MISSED_REQUESTS {
-            assert_eq!(clerk.call(INSTANT_REQUEST), Ok(count));
+            assert_eq!(clerk.call(CLIENT), Ok(count));
             // The leader keeps the entries for a follower that has been silent only for a moment.
             labrt::sleep(Duration::from_millis(40));
         }
@@ -153,7 +121,7 @@ fn a_server_that_cannot_restore_a_delivered_snapshot_stops() {
             assert!(is_in_time, "S{BROKEN_SERVER} cannot restore a snapshot, and does not stop");
             labrt::sleep(Duration::from_millis(50));
         }
-        assert_eq!(clerk.call(INSTANT_REQUEST), Ok(MISSED_REQUESTS + 1), "the two others go on");
+        assert_eq!(clerk.call(CLIENT), Ok(MISSED_REQUESTS + 1), "the two others go on");
         cluster.end();
     });
 }

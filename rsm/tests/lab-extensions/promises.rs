@@ -10,25 +10,8 @@ use rsm::{MAX_REQUEST_BYTES, StateMachine};
 use serde::{Deserialize, Serialize};
 use tester::{Cluster, ClusterOptions, ServerSetup, assert_eq, hosted, lab_test};
 
+use crate::machines::tickets::{Request, Tickets};
 use crate::support::{GROUP_SIZE, new_client_ends, restart_all, server_options};
-
-/// Returns consecutive numbers, whatever the text is.
-#[derive(Default, Serialize, Deserialize)]
-struct Tickets(u64);
-
-impl StateMachine for Tickets {
-    type Request = String;
-    type Reply = u64;
-
-    fn do_op(&mut self, _: String) -> u64 {
-        self.0 += 1;
-        self.0
-    }
-}
-
-impl Service for Tickets {
-    const NAME: &'static str = "Tickets";
-}
 
 /// Servers recognise a retry by its clerk's *session*. An idle session expires after one to two
 /// times this many requests of other clerks.
@@ -60,7 +43,7 @@ fn new_clerk<M: Service>(cluster: &Cluster) -> Clerk<M> {
 }
 
 fn take_ticket(clerk: &Clerk<Tickets>) -> Result<u64, CallError> {
-    clerk.call_until(labrt::now() + Duration::from_secs(20), String::new())
+    clerk.call_until(labrt::now() + Duration::from_secs(20), Request::Take)
 }
 
 /// A restarted leader must replay its log before it opens a session. Otherwise the session would
@@ -129,7 +112,7 @@ fn a_rejected_request_is_not_executed() {
         let clerk = new_clerk::<Tickets>(&cluster);
         assert_eq!(take_ticket(&clerk), Ok(1));
 
-        let outcome = clerk.call("x".repeat(MAX_REQUEST_BYTES));
+        let outcome = clerk.call(Request::Padded("x".repeat(MAX_REQUEST_BYTES)));
         assert!(matches!(outcome, Err(CallError::Rejected(_))), "{outcome:?}");
         assert_eq!(take_ticket(&clerk), Ok(2));
         cluster.end();
@@ -143,10 +126,10 @@ fn a_request_whose_reply_is_unreadable_does_not_count_as_rejected() {
     struct Other;
 
     impl StateMachine for Other {
-        type Request = String;
+        type Request = Request;
         type Reply = bool;
 
-        fn do_op(&mut self, _: String) -> bool {
+        fn do_op(&mut self, _: Request) -> bool {
             true
         }
     }
@@ -157,7 +140,7 @@ fn a_request_whose_reply_is_unreadable_does_not_count_as_rejected() {
 
     lab_test!(|| {
         let cluster = start_cluster();
-        let outcome = new_clerk::<Other>(&cluster).call(String::new());
+        let outcome = new_clerk::<Other>(&cluster).call(Request::Take);
         assert!(
             matches!(outcome, Err(CallError::Unreadable(_))),
             "a call whose reply is unreadable returns {outcome:?}"
@@ -211,7 +194,7 @@ fn tasks_that_share_a_clerk_keep_their_deadlines_and_their_order() {
             let clerk = Arc::clone(&clerk);
             let begun = labrt::now();
             let deadline = begun + timeout;
-            tester::spawn(move || (clerk.call_until(deadline, String::new()), begun.elapsed()))
+            tester::spawn(move || (clerk.call_until(deadline, Request::Take), begun.elapsed()))
         };
 
         // Four calls queue up during the outage, and only one reaches its deadline.

@@ -1,55 +1,24 @@
 //! A service whose `restore` takes time [restarts on the same disks](crate::same_disk). A
 //! predecessor that still runs saves several snapshots in that time.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use labrpc::{Group, Service};
-use rsm::exactly_once::{self, Clerk, ExactlyOnce, Server};
-use rsm::{Options, RestoreError, Rsm, Snapshot, StateMachine};
+use rsm::exactly_once::{Clerk, ExactlyOnce, Server};
+use rsm::{Options, Rsm};
 use tester::lab_test;
 
+use crate::machines::counters::{Counters, Restoring};
 use crate::same_disk::{Client, Disks, restart_under_load};
 use crate::same_disk_service::RsmServer;
 
 const RESTORE_TIME: Duration = Duration::from_millis(50);
 
-/// Counts the requests of each client.
-#[derive(Default)]
-struct Counters(BTreeMap<usize, u64>);
-
-impl StateMachine for Counters {
-    type Request = usize;
-    type Reply = u64;
-
-    fn do_op(&mut self, client: usize) -> u64 {
-        let count = self.0.entry(client).or_default();
-        *count += 1;
-        *count
-    }
-}
-
-impl Snapshot for Counters {
-    fn snapshot(&self) -> Vec<u8> {
-        labgob::encode(&self.0).unwrap()
-    }
-
-    fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        labrt::sleep(RESTORE_TIME);
-        self.0 = labgob::decode(snapshot)?;
-        Ok(())
-    }
-}
-
-impl exactly_once::Service for Counters {
-    const NAME: &'static str = "Counters";
-}
-
 impl RsmServer for Server<Counters> {
     type Machine = ExactlyOnce<Counters>;
 
     fn start_with(options: Options) -> Result<(Self, [Service; 2]), rsm::Error> {
-        let server = Server::start(options, Counters::default())?;
+        let server = Server::start(options, Counters::new(Restoring::Takes(RESTORE_TIME)))?;
         let services = server.services();
         Ok((server, services))
     }

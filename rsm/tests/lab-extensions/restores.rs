@@ -1,7 +1,7 @@
 //! A clerk that outlives a restore from a backup has no request executed twice.
 //!
 //! The restore sets back the time by which sessions expire, so the clerk knows a time from the
-//! future. Each test then loses the reply to an addition, and cuts the clerk off until its session
+//! future. Each test then loses the reply to a request, and cuts the clerk off until its session
 //! has expired. The retry must not pass for a new request.
 
 use std::sync::Arc;
@@ -9,28 +9,10 @@ use std::time::Duration;
 
 use labrpc::{Group, LinkFaults};
 use labrt::{JoinHandle, Persister};
-use rsm::StateMachine;
-use rsm::exactly_once::{CallError, Clerk, Server, Service};
-use serde::{Deserialize, Serialize};
+use rsm::exactly_once::{CallError, Clerk, Server};
 
+use crate::machines::tickets::{Request, Tickets};
 use crate::seeds::for_seeds;
-
-#[derive(Default, Serialize, Deserialize)]
-struct Sum(u64);
-
-impl StateMachine for Sum {
-    type Request = u64;
-    type Reply = u64;
-
-    fn do_op(&mut self, more: u64) -> u64 {
-        self.0 += more;
-        self.0
-    }
-}
-
-impl Service for Sum {
-    const NAME: &'static str = "Sum";
-}
 
 /// An idle session expires after one to two times this many requests.
 const WINDOW: u64 = 20;
@@ -44,17 +26,17 @@ const SETTLING_TIME: Duration = Duration::from_secs(5);
 /// A group of one server, with a backup that is several windows old.
 struct Fixture {
     group: Group,
-    server: Server<Sum>,
+    server: Server<Tickets>,
     backup: Persister,
-    survivor: Arc<Clerk<Sum>>,
+    survivor: Arc<Clerk<Tickets>>,
 }
 
-fn start(group: &Group, persister: Persister) -> Server<Sum> {
+fn start(group: &Group, persister: Persister) -> Server<Tickets> {
     let host = &group.hosts()[0];
     let tuning = raft::Tuning::default();
     let options =
         rsm::Options { peers: host.peers(), me: 0, persister, max_raft_state: None, tuning };
-    let server = Server::start_with_window(options, Sum::default(), WINDOW).unwrap();
+    let server = Server::start_with_window(options, Tickets::default(), WINDOW).unwrap();
     host.serve(server.services());
     server
 }
@@ -64,29 +46,29 @@ impl Fixture {
         let group = Group::new(1);
         let server = start(&group, group.hosts()[0].disk());
         let survivor = Arc::new(Clerk::new(group.ends()).unwrap());
-        survivor.call(0).unwrap();
+        survivor.call(Request::Read).unwrap();
 
         let backup = group.hosts()[0].disk().copy();
         let fixture = Fixture { group, server, backup, survivor };
-        fixture.read_sum_repeatedly(5 * WINDOW);
+        fixture.read_repeatedly(5 * WINDOW);
         labrt::sleep(SETTLING_TIME);
-        fixture.survivor.call(0).unwrap();
+        fixture.survivor.call(Request::Read).unwrap();
         fixture
     }
 
-    /// Sends this many requests through a new clerk, and returns the sum.
-    fn read_sum_repeatedly(&self, requests: u64) -> u64 {
+    /// Sends this many reads through a new clerk, and returns the number of tickets.
+    fn read_repeatedly(&self, requests: u64) -> u64 {
         let network = self.group.network();
         let name = format!("other {}", labrt::random_u64());
-        let clerk = Clerk::<Sum>::new(vec![network.make_end(name.as_str()).unwrap()]).unwrap();
+        let clerk = Clerk::<Tickets>::new(vec![network.make_end(name.as_str()).unwrap()]).unwrap();
         network.connect(name.as_str(), "S0").unwrap();
         network.enable(name.as_str(), true).unwrap();
 
-        let mut sum = 0;
+        let mut tickets = 0;
         for _ in 0..requests {
-            sum = clerk.call(0).unwrap();
+            tickets = clerk.call(Request::Read).unwrap();
         }
-        sum
+        tickets
     }
 
     fn restore(&mut self) {
@@ -95,12 +77,12 @@ impl Fixture {
         self.server = start(&self.group, self.backup.copy());
     }
 
-    /// Begins to add 1. The clerk must have made a call just now, so that it sends this at once.
-    fn add_without_reply(&self) -> JoinHandle<Result<u64, CallError>> {
+    /// Asks for a ticket. The clerk must have made a call just now, so that it sends this at once.
+    fn take_without_reply(&self) -> JoinHandle<Result<u64, CallError>> {
         let cut_replies = LinkFaults { cut_replies: true, ..LinkFaults::default() };
         self.group.network().set_link(LINK, cut_replies).unwrap();
         let survivor = Arc::clone(&self.survivor);
-        let call = labrt::spawn(move || survivor.call(1));
+        let call = labrt::spawn(move || survivor.call(Request::Take));
         labrt::sleep(SETTLING_TIME);
         call
     }
@@ -109,7 +91,7 @@ impl Fixture {
     fn expire_session(&self) {
         let network = self.group.network();
         network.enable(LINK, false).unwrap();
-        self.read_sum_repeatedly(3 * WINDOW);
+        self.read_repeatedly(3 * WINDOW);
         network.set_link(LINK, LinkFaults::default()).unwrap();
         network.enable(LINK, true).unwrap();
     }
@@ -121,12 +103,12 @@ fn a_call_after_a_restore_is_executed_once() {
         let mut fixture = Fixture::new();
         fixture.restore();
         labrt::sleep(SETTLING_TIME);
-        assert_eq!(fixture.survivor.call(0), Ok(0));
+        assert_eq!(fixture.survivor.call(Request::Read), Ok(0));
 
-        let call = fixture.add_without_reply();
+        let call = fixture.take_without_reply();
         fixture.expire_session();
         assert_eq!(call.join().unwrap(), Err(CallError::Unknown));
-        assert_eq!(fixture.read_sum_repeatedly(1), 1);
+        assert_eq!(fixture.read_repeatedly(1), 1);
     });
 }
 
@@ -134,15 +116,15 @@ fn a_call_after_a_restore_is_executed_once() {
 fn a_call_during_a_restore_is_not_executed_twice() {
     for_seeds(3, |_| {
         let mut fixture = Fixture::new();
-        let call = fixture.add_without_reply();
+        let call = fixture.take_without_reply();
         fixture.restore();
         labrt::sleep(SETTLING_TIME);
 
         // The first execution is lost with all else after the backup, and the retries are refused.
         fixture.expire_session();
         assert_eq!(call.join().unwrap(), Err(CallError::Unknown));
-        assert_eq!(fixture.read_sum_repeatedly(1), 0);
-        assert_eq!(fixture.survivor.call(1), Ok(1), "the clerk's next call");
+        assert_eq!(fixture.read_repeatedly(1), 0);
+        assert_eq!(fixture.survivor.call(Request::Take), Ok(1), "the clerk's next call");
     });
 }
 
@@ -151,7 +133,7 @@ fn a_call_during_a_restore_is_not_executed_twice() {
 fn a_call_during_a_restart_gets_its_reply() {
     for_seeds(10, |_| {
         let mut fixture = Fixture::new();
-        let call = fixture.add_without_reply();
+        let call = fixture.take_without_reply();
         fixture.backup = fixture.group.hosts()[0].disk().copy();
         fixture.restore();
 

@@ -4,13 +4,14 @@ use labrt::sim;
 
 /// Runs `test` in a simulation for each of the first `count` seeds. `RSM_SEEDS=2000` asks for more,
 /// and `RSM_FIRST=500` begins at another seed.
-pub fn for_seeds(count: u64, test: fn(u64)) {
+pub fn for_seeds(count: u64, test: impl Fn(u64) + Clone + Send + 'static) {
     let first = env_number("RSM_FIRST").unwrap_or(1);
     let count = env_number("RSM_SEEDS").unwrap_or(count);
 
     for seed in first..first + count {
         let mut config = sim::Config::new(seed);
         config.fine = runner::fine_folders_from_env();
+        let test = test.clone();
         if let Err(failure) = sim::run(config, move || test(seed)).result {
             panic!("seed {seed}: {failure}");
         }

@@ -7,45 +7,29 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rsm::StateMachine;
-use rsm::exactly_once::{Clerk, Server, Service};
-use serde::{Deserialize, Serialize};
+use rsm::exactly_once::{Clerk, Server};
 use tester::{Cluster, ClusterOptions, ServerSetup, hosted, lab_test};
 
 use crate::executor::Executor;
 use crate::load::{self, MAX_RAFT_STATE};
+use crate::machines::tickets::{Request, Tickets};
 use crate::support::{GROUP_SIZE, new_client_ends, server_options};
 
-/// Needs 40 ms for each request.
-#[derive(Default, Serialize, Deserialize)]
-struct Slow(u8);
-
-impl StateMachine for Slow {
-    type Request = ();
-    type Reply = ();
-
-    fn do_op(&mut self, (): ()) {
-        labrt::sleep(Duration::from_millis(40));
-    }
-}
-
-impl Service for Slow {
-    const NAME: &'static str = "Slow";
-}
+const REQUEST: Request = Request::Work { millis: 40 };
 
 /// How long a caller waits for its reply.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Makes a call by polling a future. Returns whether it was answered before the deadline.
-fn call_as_future(clerk: &Clerk<Slow>, deadline: labrt::Instant) -> bool {
+fn call_as_future(clerk: &Clerk<Tickets>, deadline: labrt::Instant) -> bool {
     let mut executor = Executor::new();
     if deadline == labrpc::NEVER {
-        executor.spawn(clerk.call_async(()));
+        executor.spawn(clerk.call_async(REQUEST));
     } else {
-        executor.spawn(clerk.call_async_within(deadline - labrt::now(), ()));
+        executor.spawn(clerk.call_async_within(deadline - labrt::now(), REQUEST));
     }
     executor.run(Duration::from_secs(60));
-    executor.outputs == [Ok(())]
+    matches!(executor.outputs[..], [Ok(_)])
 }
 
 /// Overloads a clerk with this many sessions. Every other caller blocks, and the rest poll a
@@ -53,13 +37,13 @@ fn call_as_future(clerk: &Clerk<Slow>, deadline: labrt::Instant) -> bool {
 fn overload(sessions: usize) {
     let cluster = Cluster::new(ClusterOptions::new(GROUP_SIZE), |setup: ServerSetup| {
         let options = server_options(setup, Some(MAX_RAFT_STATE));
-        let server = Server::start(options, Slow::default()).unwrap();
+        let server = Server::start(options, Tickets::default()).unwrap();
         vec![hosted(server.services(), move || server.kill())]
     });
     cluster.begin("Test: a shared clerk under overload");
 
     let ends = new_client_ends(&cluster);
-    let clerk = Clerk::<Slow>::with_sessions(ends, sessions.try_into().unwrap()).unwrap();
+    let clerk = Clerk::<Tickets>::with_sessions(ends, sessions.try_into().unwrap()).unwrap();
     let clerk = Arc::new(clerk);
 
     let name = format!("a shared clerk of {sessions} sessions");
@@ -67,7 +51,7 @@ fn overload(sessions: usize) {
         let clerk = Arc::clone(&clerk);
         Box::new(move |deadline| {
             if number % 2 == 0 {
-                clerk.call_until(deadline, ()).is_ok()
+                clerk.call_until(deadline, REQUEST).is_ok()
             } else {
                 call_as_future(&clerk, deadline)
             }

@@ -1,4 +1,4 @@
-//! A follower is still encoding a copy of its machine ([`StateMachine::copy_to_save`]) when a newer
+//! A follower is still encoding a copy of its machine (`StateMachine::copy_to_save`) when a newer
 //! snapshot arrives from the leader. The copy is out of date by then, and must be discarded.
 
 use std::sync::Arc;
@@ -6,49 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use labrt::sleep;
-use rsm::{Options, RestoreError, Rsm, Snapshot, StateMachine};
+use rsm::{Options, Rsm};
 use tester::{Cluster, ClusterOptions, ServerSetup, TestOptions, assert_eq, hosted, lab_test};
 
+use crate::machines::scripted::{INCREMENT, Scripted};
 use crate::support::{GROUP_SIZE, Servers, cluster_with_handles};
-
-/// A counter whose snapshots the test can hold up.
-#[derive(Clone, Default)]
-struct Counter {
-    count: u64,
-    /// While this is set, encoding a snapshot does not finish.
-    is_held: Arc<AtomicBool>,
-}
-
-impl Snapshot for Counter {
-    fn snapshot(&self) -> Vec<u8> {
-        while self.is_held.load(Ordering::Relaxed) {
-            sleep(Duration::from_millis(50));
-        }
-        self.count.snapshot()
-    }
-
-    fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        self.count.restore(snapshot)
-    }
-}
-
-impl StateMachine for Counter {
-    type Request = ();
-    type Reply = u64;
-
-    fn do_op(&mut self, (): ()) -> u64 {
-        self.count += 1;
-        self.count
-    }
-
-    fn copy_to_save(&self) -> Option<Counter> {
-        Some(self.clone())
-    }
-}
 
 /// Starts three servers whose disks take `write_time` for a write. Their limit for the log is so
 /// large that they take snapshots only on demand.
-fn start_cluster(write_time: Duration) -> (Cluster, Servers<Rsm<Counter>>) {
+fn start_cluster(write_time: Duration) -> (Cluster, Servers<Rsm<Scripted>>) {
     let cluster_options = ClusterOptions::new(GROUP_SIZE);
     let (cluster, servers) = cluster_with_handles(cluster_options, move |setup, servers| {
         let ServerSetup { peers, me, persister, tuning, .. } = setup;
@@ -56,8 +22,9 @@ fn start_cluster(write_time: Duration) -> (Cluster, Servers<Rsm<Counter>>) {
             persister.set_write_time(write_time);
         }
         let options = Options { peers, me, persister, max_raft_state: Some(1 << 20), tuning };
-        let rsm = Rsm::start(options, Counter::default())
-            .unwrap_or_else(|error| panic!("server {me}: {error}"));
+        let machine = Scripted { is_saved_from_copies: true, ..Scripted::default() };
+        let rsm =
+            Rsm::start(options, machine).unwrap_or_else(|error| panic!("server {me}: {error}"));
         servers.insert(me, rsm.clone());
         vec![hosted([rsm.raft().service()], move || rsm.kill())]
     });
@@ -71,10 +38,24 @@ fn settle() {
 }
 
 /// Increments the counter at the leader, lets the group settle, and returns the new count.
-fn increment(servers: &Servers<Rsm<Counter>>) -> u64 {
-    let reply = (0..GROUP_SIZE).find_map(|index| servers.get(index).submit(()).ok());
+fn increment(servers: &Servers<Rsm<Scripted>>) -> u64 {
+    let reply = (0..GROUP_SIZE).find_map(|index| servers.get(index).submit(INCREMENT).ok());
     settle();
     reply.expect("the group has a leader")
+}
+
+/// Keeps the server from finishing the encoding of a snapshot for as long as the result is set. The
+/// round trip of the initial state is not held up.
+fn hold_up_snapshots(server: &Rsm<Scripted>) -> Arc<AtomicBool> {
+    let is_held = Arc::new(AtomicBool::new(true));
+    let is_still_held = Arc::clone(&is_held);
+    server.with_machine(|machine| machine.in_snapshot.clone()).set(move |count| {
+        while count > 0 && is_still_held.load(Ordering::Relaxed) {
+            sleep(Duration::from_millis(50));
+        }
+        Ok(())
+    });
+    is_held
 }
 
 /// Runs the scenario. `write_time` matters because Raft saves the service's snapshot under its lock
@@ -89,8 +70,7 @@ fn overtake_a_copy(write_time: Duration) {
     let slow = (0..GROUP_SIZE)
         .find(|index| !servers.get(*index).raft().state().is_leader())
         .expect("a follower");
-    let is_held = servers.get(slow).with_machine(|machine| Arc::clone(&machine.is_held));
-    is_held.store(true, Ordering::Relaxed);
+    let is_held = hold_up_snapshots(&servers.get(slow));
     servers.get(slow).take_snapshot();
     assert_eq!(increment(&servers), 1);
 

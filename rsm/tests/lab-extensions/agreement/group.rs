@@ -56,20 +56,20 @@ impl Group {
         Group { network: labrpc::Group::new(size), log_bytes, servers: Vec::new() }
     }
 
-    /// Starts three servers of the build `B`.
-    pub fn start<B: Build>(log_bytes: usize) -> Group {
+    /// Starts three servers of this build.
+    pub fn start(log_bytes: usize, build: &impl Build) -> Group {
         let mut group = Group::wire(3, log_bytes);
         for me in 0..3 {
-            group.run::<B>(me);
+            group.run(me, build);
         }
         group
     }
 
-    /// Starts server `me` with the build `B`. If it is running, it crashes first.
-    pub fn run<B: Build>(&mut self, me: usize) {
+    /// Starts server `me` with this build. If it is running, it crashes first.
+    pub fn run<B: Build>(&mut self, me: usize, build: &B) {
         self.run_with(me, |options| {
-            let server = Server::start(options, B::default()).unwrap();
-            (server.rsm().clone(), server.services_with_queries())
+            let server = Server::start(options, build.clone()).unwrap();
+            (server.rsm().clone(), B::services(&server))
         });
     }
 

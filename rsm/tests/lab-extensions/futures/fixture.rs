@@ -1,48 +1,18 @@
-//! The service, clerks and networks with which futures are tested. The service keeps a journal of
-//! its requests, so a test can see which ones were executed, how often, and in which order.
+//! The servers, clerks and networks with which futures are tested.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use labrpc::LinkFaults;
 use rsm::StateMachine;
-use rsm::exactly_once::{Clerk, Server, Service};
-use rsm::queries::Queries;
-use serde::{Deserialize, Serialize};
+use rsm::exactly_once::{Clerk, Server};
 use tester::{Client, Cluster, ClusterOptions, ServerSetup, TestOptions, hosted};
 
+use crate::machines::journal::Journal;
 use crate::support::{GROUP_SIZE, server_options};
 
 /// Long enough for all calls of a test.
 pub const AMPLE_TIME: Duration = Duration::from_secs(60);
-
-/// Records each request, and replies with its position.
-#[derive(Default, Serialize, Deserialize)]
-pub struct Journal(Vec<usize>);
-
-impl StateMachine for Journal {
-    type Request = usize;
-    type Reply = usize;
-
-    fn do_op(&mut self, request: usize) -> usize {
-        self.0.push(request);
-        self.0.len() - 1
-    }
-}
-
-impl Service for Journal {
-    const NAME: &'static str = "Journal";
-}
-
-impl Queries for Journal {
-    /// The length that the journal must have before the query has an answer.
-    type Query = usize;
-    type Answer = Vec<usize>;
-
-    fn query(&self, length: &usize) -> Option<Vec<usize>> {
-        (self.0.len() >= *length).then(|| self.0.clone())
-    }
-}
 
 /// A typed request, whose reply is whether it is the first one in the journal.
 pub struct Record(pub usize);

@@ -24,9 +24,10 @@ use rsm::exactly_once::{
 use tester::{assert_eq, lab_test};
 
 use crate::executor::Executor;
+use crate::machines::journal::Journal;
 use crate::support::{GROUP_SIZE, restart_server};
 use fixture::{
-    AMPLE_TIME, Journal, Record, SilentNetwork, clerk_with_hanging_server, exact_timing, latency,
+    AMPLE_TIME, Record, SilentNetwork, clerk_with_hanging_server, exact_timing, latency,
     read_journal, start_with_sessions,
 };
 

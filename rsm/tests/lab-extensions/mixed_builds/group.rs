@@ -15,7 +15,8 @@ use rsm::{Options, Rsm, StateMachine};
 use tester::parts::Hosted;
 use tester::{Cluster, ClusterOptions, ServerSetup, fatal, hosted};
 
-use super::builds::{new, old};
+use crate::machines::sums::{announcing, second};
+use crate::machines::timed_offices::{new, old};
 use crate::support::{GROUP_SIZE, empty_service, member_directory};
 
 /// The servers with which the group begins.
@@ -31,9 +32,9 @@ pub enum Program {
     Old,
     /// The new build as a full service.
     New,
-    /// The old build's machine on a plain [`Rsm`].
+    /// A machine that adds up numbers, on a plain [`Rsm`].
     BareOld,
-    /// The new build's machine on a plain [`Rsm`].
+    /// Its next build, which adds the request `Read`.
     BareNew,
 }
 
@@ -43,8 +44,8 @@ pub struct Slot {
     program: Program,
     raft: Option<Raft>,
     /// The bare programs offer no RPCs to clients, so tests submit through these handles.
-    pub bare_old: Option<Rsm<old::Office>>,
-    pub bare_new: Option<Rsm<new::Office>>,
+    pub bare_old: Option<Rsm<announcing::Sum>>,
+    pub bare_new: Option<Rsm<second::Sum>>,
 }
 
 /// The Raft of a started server, and what the cluster hosts for it.
@@ -71,12 +72,12 @@ fn start(setup: ServerSetup, slots: &Mutex<Vec<Slot>>) -> Vec<Box<dyn Hosted>> {
         Program::Old => start_timed::<old::Office>(options, directory),
         Program::New => start_timed::<new::Office>(options, directory),
         Program::BareOld => {
-            let rsm = Rsm::start_changing(options, directory, old::Office::default()).unwrap();
+            let rsm = Rsm::start_changing(options, directory, Default::default()).unwrap();
             slot.bare_old = Some(rsm.clone());
             host_bare(rsm)
         }
         Program::BareNew => {
-            let rsm = Rsm::start_changing(options, directory, new::Office::default()).unwrap();
+            let rsm = Rsm::start_changing(options, directory, Default::default()).unwrap();
             slot.bare_new = Some(rsm.clone());
             host_bare(rsm)
         }

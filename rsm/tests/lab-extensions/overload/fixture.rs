@@ -1,64 +1,31 @@
-//! Machines that take as long as each request says, and a group of servers to overload with them.
+//! A group of servers to overload. Their machine takes as long as each request says.
 //!
 //! A test can reach the group in three ways: through a server's handle, with a single RPC
 //! ([`attempt`]), or with retries at all servers, as a clerk would ([`ask`]).
 
 use std::time::Duration;
 
-use labrpc::{ClientEnd, Method, Refusal, Servers};
+use labrpc::{ClientEnd, Refusal, Servers};
 use labrt::oneshot::{self, Receiver};
 use rsm::exactly_once::Service;
 use rsm::{Rsm, SubmitFailure};
-use serde::{Deserialize, Serialize};
 use tester::{Cluster, ClusterOptions, hosted};
 
 use crate::load::MAX_RAFT_STATE;
+use crate::machines::tickets::{Request, TicketRpc, Tickets};
 use crate::support::{GROUP_SIZE, cluster_with_handles, new_client_ends, server_options};
 
 pub const SECOND: Duration = Duration::from_secs(1);
 
-/// Executes [`Work`], and replies with the number of requests so far.
-#[derive(Default, Serialize, Deserialize)]
-pub struct Slow(u64);
-
 /// A request that keeps the machine busy for this long.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Work {
-    pub millis: u64,
-}
-
-impl rsm::typed::Request<Slow> for Work {
-    type Reply = u64;
-
-    fn execute(self, machine: &mut Slow) -> u64 {
-        labrt::sleep(Duration::from_millis(self.millis));
-        machine.0 += 1;
-        machine.0
-    }
-}
-
-rsm::requests! {
-    pub enum Request for Slow => Reply { Work(Work) }
-}
-
 pub fn work_for(millis: u64) -> Request {
-    Request::Work(Work { millis })
-}
-
-/// Submits a [`Work`]. The reply is the machine's count, or `None` after any error.
-struct WorkRpc;
-
-impl Method for WorkRpc {
-    const SERVICE: &'static str = "Slow";
-    const METHOD: &'static str = "Work";
-    type Args = Work;
-    type Reply = Option<u64>;
+    Request::Work { millis }
 }
 
 /// Three servers, one of which leads and has executed a request. So a test's first reply is 2.
 pub struct Fixture {
     pub cluster: Cluster,
-    pub servers: Vec<Rsm<Slow>>,
+    pub servers: Vec<Rsm<Tickets>>,
     pub leader: usize,
 }
 
@@ -68,17 +35,17 @@ impl Fixture {
         let (cluster, servers) = cluster_with_handles(cluster_options, move |setup, servers| {
             let me = setup.me;
             let options = server_options(setup, Some(MAX_RAFT_STATE));
-            let rsm = Rsm::start(options, Slow::default()).unwrap();
+            let rsm = Rsm::start(options, Tickets::default()).unwrap();
             servers.insert(me, rsm.clone());
-            let service = rsm.serve::<WorkRpc>(labrpc::Service::new("Slow"), Result::ok);
+            let service = rsm.serve::<TicketRpc>(labrpc::Service::new(Tickets::NAME), Result::ok);
             vec![hosted(rsm.services(service), move || rsm.kill())]
         });
         cluster.begin("Test: a slow machine");
 
         // The first request waits for the election.
-        let first = ask(&Servers::new(new_client_ends(&cluster)).unwrap(), Work { millis: 0 });
+        let first = ask(&Servers::new(new_client_ends(&cluster)).unwrap(), work_for(0));
         assert!(first != Outcome::Unanswered);
-        let servers: Vec<Rsm<Slow>> = servers.all();
+        let servers: Vec<Rsm<Tickets>> = servers.all();
         let leader = servers.iter().position(|rsm| rsm.raft().state().is_leader()).unwrap();
         Fixture { cluster, servers, leader }
     }
@@ -94,7 +61,7 @@ impl Fixture {
     }
 
     /// Submits a client's request at the leader. Its outcome arrives on the returned channel.
-    pub fn submit_at_leader(&self, request: Request) -> Receiver<Result<Reply, SubmitFailure>> {
+    pub fn submit_at_leader(&self, request: Request) -> Receiver<Result<u64, SubmitFailure>> {
         let (sender, receiver) = oneshot::channel();
         self.servers[self.leader]
             .submit_for_client(request, move |outcome| _ = sender.send(outcome));
@@ -128,9 +95,9 @@ pub enum Outcome {
 }
 
 /// Sends a request, and retries for up to 20 s.
-pub fn ask(clerk: &Servers, work: Work) -> Outcome {
+pub fn ask(clerk: &Servers, work: Request) -> Outcome {
     let deadline = labrt::now() + 20 * SECOND;
-    match clerk.ask_until::<WorkRpc, _>(deadline, &work, |reply| reply) {
+    match clerk.ask_until::<TicketRpc, _>(deadline, &work, |reply| reply) {
         Ok(answered) if answered.first_try => Outcome::ProposedOnce(answered.answer),
         Ok(answered) => Outcome::Retried(answered.answer),
         Err(_) => Outcome::Unanswered,
@@ -150,27 +117,10 @@ pub enum Attempt {
 
 /// Sends one server a request that takes no time to execute, and does not retry.
 pub fn attempt(server: &ClientEnd) -> Attempt {
-    match server.attempt::<WorkRpc>(10 * SECOND, &Work { millis: 0 }) {
+    match server.attempt::<TicketRpc>(10 * SECOND, &work_for(0)) {
         (Ok(Some(count)), None) => Attempt::Executed(count),
         (Ok(None), None) => Attempt::Uncertain,
         (Ok(None), Some(refusal)) => Attempt::Refused(refusal),
         other => panic!("an attempt gave {other:?}"),
     }
-}
-
-/// A slow machine for a service with sessions. A request is its duration in milliseconds.
-#[derive(Default, Serialize, Deserialize)]
-pub struct Sleeper(u8);
-
-impl rsm::StateMachine for Sleeper {
-    type Request = u64;
-    type Reply = ();
-
-    fn do_op(&mut self, millis: u64) {
-        labrt::sleep(Duration::from_millis(millis));
-    }
-}
-
-impl Service for Sleeper {
-    const NAME: &'static str = "Sleeper";
 }

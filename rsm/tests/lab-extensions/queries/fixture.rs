@@ -1,14 +1,13 @@
-//! A replicated counter that clients can query, or wait for until it has reached some value.
+//! A service that counts [`Tickets`]. Clients can query the counter, or wait for some value.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use rsm::StateMachine;
-use rsm::exactly_once::{CallError, Clerk, Server, Service};
+use rsm::exactly_once::{CallError, Clerk, Server};
 use rsm::queries::Queries;
-use serde::{Deserialize, Serialize};
 use tester::{Cluster, ClusterOptions, assert_eq, hosted};
 
+use crate::machines::tickets::Tickets;
 use crate::support::{GROUP_SIZE, Servers, cluster_with_handles, new_client_ends, server_options};
 
 /// The size of the Raft state at which a server takes a snapshot.
@@ -17,24 +16,7 @@ const MAX_RAFT_STATE: usize = 2000;
 /// The query that makes the machine panic.
 pub const PANICKING_QUERY: &str = "panic";
 
-/// Counts its requests.
-#[derive(Default, Serialize, Deserialize)]
-pub struct Counter(usize);
-
-impl StateMachine for Counter {
-    type Request = ();
-    type Reply = ();
-
-    fn do_op(&mut self, (): ()) {
-        self.0 += 1;
-    }
-}
-
-impl Service for Counter {
-    const NAME: &'static str = "Counter";
-}
-
-impl Queries for Counter {
+impl Queries for Tickets {
     /// Has an answer once the count has reached the string's length. A string lets the tests vary a
     /// query's size and kind too.
     type Query = String;
@@ -43,7 +25,8 @@ impl Queries for Counter {
 
     fn query(&self, query: &String) -> Option<usize> {
         assert_ne!(query, PANICKING_QUERY, "a bug in a query");
-        (self.0 >= query.len()).then_some(self.0)
+        let count = self.0 as usize;
+        (count >= query.len()).then_some(count)
     }
 
     /// Clients compete for the answer to a [`contested`] query.
@@ -71,8 +54,8 @@ pub struct Leader {
 /// Three servers that answer queries and take snapshots, and a clerk.
 pub struct Fixture {
     pub cluster: Cluster,
-    servers: Servers<Server<Counter>>,
-    pub clerk: Arc<Clerk<Counter>>,
+    servers: Servers<Server<Tickets>>,
+    pub clerk: Arc<Clerk<Tickets>>,
 }
 
 impl Fixture {
@@ -82,7 +65,7 @@ impl Fixture {
         let (cluster, servers) = cluster_with_handles(cluster_options, move |setup, servers| {
             let me = setup.me;
             let options = server_options(setup, Some(MAX_RAFT_STATE));
-            let server = Server::start(options, Counter::default()).unwrap();
+            let server = Server::start(options, Tickets::default()).unwrap();
             servers.insert(me, server.clone());
             vec![hosted(server.services_with_queries(), move || server.kill())]
         });
@@ -126,7 +109,7 @@ impl Fixture {
         let client = self.cluster.make_client();
         let leader = self.cluster.group(0).server_name(self.leader().server);
         let ends = client.ends_to(&[leader]);
-        labrt::spawn(move || Clerk::<Counter>::new(ends).unwrap().wait(contested(count)))
+        labrt::spawn(move || Clerk::<Tickets>::new(ends).unwrap().wait(contested(count)))
     }
 }
 

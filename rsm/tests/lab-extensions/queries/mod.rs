@@ -3,9 +3,9 @@
 //! A *query* returns the leader's current answer without a log entry. A *wait* blocks until there
 //! is an answer: the leader holds the call for up to a second, and the clerk then renews it.
 //!
-//! The service is a [`Counter`], which each call increments. The query `at_least(n)` has no answer
-//! until the counter has reached `n`, and from then on returns its value. The fixture's `query` and
-//! `spawn_waiter` take that `n` too.
+//! The service is a counter of [`Tickets`], which each call increments. The query `at_least(n)` has
+//! no answer until the counter has reached `n`, and from then on returns its value. The fixture's
+//! `query` and `spawn_waiter` take that `n` too.
 
 mod fixture;
 
@@ -18,8 +18,9 @@ use rsm::queries::MAX_WAITING_QUERY_BYTES;
 use tester::{Cluster, ClusterOptions, ServerSetup, assert_eq, hosted, lab_test};
 
 use crate::executor::Executor;
+use crate::machines::tickets::{Request, Tickets};
 use crate::support::{GROUP_SIZE, restart_all, server_options};
-use fixture::{Counter, Fixture, PANICKING_QUERY, at_least, hanging_server};
+use fixture::{Fixture, PANICKING_QUERY, at_least, hanging_server};
 
 /// Long enough for the answer to reach a waiter that a request has woken.
 const WAKE_TIME: Duration = Duration::from_millis(20);
@@ -33,7 +34,7 @@ fn queries_need_one_entry_for_each_leader_also_in_a_new_group() {
     lab_test!(|| {
         let fixture = Fixture::new();
         assert_eq!((fixture.query(0), fixture.query(1)), (Ok(Some(0)), Ok(None)));
-        fixture.clerk.call(()).unwrap();
+        fixture.clerk.call(Request::Take).unwrap();
         for _ in 0..20 {
             assert_eq!(fixture.query(1), Ok(Some(1)));
         }
@@ -59,11 +60,11 @@ fn queries_need_one_entry_for_each_leader_also_in_a_new_group() {
 fn a_leader_that_is_cut_off_answers_no_query() {
     lab_test!(|| {
         let fixture = Fixture::new();
-        fixture.clerk.call(()).unwrap();
+        fixture.clerk.call(Request::Take).unwrap();
         let group = fixture.cluster.group(0);
         let leader = fixture.leader().server;
         let ends = fixture.cluster.make_client().ends_to(&[group.server_name(leader)]);
-        let clerk = Clerk::<Counter>::new(ends).unwrap();
+        let clerk = Clerk::<Tickets>::new(ends).unwrap();
         group.partition(&[leader], &[(leader + 1) % GROUP_SIZE, (leader + 2) % GROUP_SIZE]);
 
         let soon = || labrt::now() + Duration::from_millis(100);
@@ -85,7 +86,7 @@ fn servers_without_queries_reject_them_unless_one_has_been_upgraded() {
         let cluster = Cluster::new(ClusterOptions::new(GROUP_SIZE), move |setup: ServerSetup| {
             let me = setup.me;
             let options = server_options(setup, None);
-            let server = Server::start(options, Counter::default()).unwrap();
+            let server = Server::start(options, Tickets::default()).unwrap();
             let has_queries = me < *upgraded_at_start.lock();
             let services =
                 if has_queries { server.services_with_queries() } else { server.services() };
@@ -94,9 +95,9 @@ fn servers_without_queries_reject_them_unless_one_has_been_upgraded() {
         cluster.begin("Test: servers without queries");
         let group = cluster.group(0);
         let ends = cluster.make_client().ends_to(&group.server_names());
-        let clerk = Clerk::<Counter>::new(ends).unwrap();
+        let clerk = Clerk::<Tickets>::new(ends).unwrap();
         let soon = || labrt::now() + Duration::from_secs(10);
-        clerk.call(()).unwrap();
+        clerk.call(Request::Take).unwrap();
 
         // No server that answers offers queries, so the clerk gives up.
         group.shutdown_server(0);
@@ -106,7 +107,7 @@ fn servers_without_queries_reject_them_unless_one_has_been_upgraded() {
         ] {
             assert!(matches!(outcome, Err(CallError::Rejected(_))), "{outcome:?}");
         }
-        clerk.call(()).unwrap();
+        clerk.call(Request::Take).unwrap();
 
         // S0 offers them now. It may not lead, but the clerk must keep trying.
         *upgraded.lock() = 1;
@@ -151,10 +152,10 @@ fn waiters_outlast_a_leader_and_write_nothing() {
         labrt::sleep(Duration::from_secs(5));
 
         // Each request wakes exactly those whose count it reaches.
-        fixture.clerk.call(()).unwrap();
+        fixture.clerk.call(Request::Take).unwrap();
         labrt::sleep(WAKE_TIME);
         assert!(for_one.is_finished() && !for_two.is_finished());
-        fixture.clerk.call(()).unwrap();
+        fixture.clerk.call(Request::Take).unwrap();
         labrt::sleep(WAKE_TIME);
         assert!(for_two.is_finished() && also_for_two.is_finished(), "all waiters get the answer");
         assert_eq!(
@@ -229,7 +230,7 @@ fn a_waiter_keeps_its_place_when_it_renews_its_call() {
             let second = fixture.spawn_competitor(count);
 
             labrt::sleep(Duration::from_millis(millis));
-            fixture.clerk.call(()).unwrap();
+            fixture.clerk.call(Request::Take).unwrap();
             labrt::sleep(Duration::from_millis(100));
             assert!(first.is_finished() && !second.is_finished(), "after {millis} ms");
             assert_eq!(second.join().unwrap(), Ok(count), "the first one has not used its turn");
@@ -249,7 +250,7 @@ fn a_wait_that_ends_without_an_answer_keeps_the_leader() {
         fixture.wait_until_ready();
         let leader = fixture.cluster.group(0).server_name(fixture.leader().server);
         let ends = [fixture.cluster.make_client().ends_to(&[leader]), hanging.ends()].concat();
-        let clerk = Clerk::<Counter>::new(ends).unwrap();
+        let clerk = Clerk::<Tickets>::new(ends).unwrap();
         let next_call = || clerk.query_within(Duration::from_secs(1), at_least(0));
 
         // The waits end during the first held call, around its end, and during a later one.

@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use labrt::{Mutex, random_range};
-use rsm::exactly_once::{CallError, Clerk, Server, Service};
+use rsm::exactly_once::{CallError, Clerk, Server};
 use tester::parts::Hosted;
 use tester::{Cluster, ClusterOptions, ServerSetup, hosted};
 
-use super::builds::build_3::{self, Request};
-use super::builds::{State, build_0, build_1, build_2};
+use crate::machines::offices::build_3::{self, Request};
+use crate::machines::offices::{AnyOffice, State, build_0, build_1, build_2};
 use crate::support::{GROUP_SIZE, new_client_ends, server_options};
 
 /// So small that a server that is down for a while needs a snapshot when it returns.
@@ -31,10 +31,7 @@ struct Running {
 }
 
 /// Starts a server with the machine `M`. Returns the test's handle, and what the cluster hosts.
-fn start_build<M: Service + Default>(
-    setup: ServerSetup,
-    read_state: fn(&M) -> State,
-) -> (Running, Vec<Box<dyn Hosted>>) {
+fn start_build<M: AnyOffice>(setup: ServerSetup) -> (Running, Vec<Box<dyn Hosted>>) {
     let me = setup.me;
     let options = server_options(setup, Some(MAX_RAFT_STATE));
     let server =
@@ -43,7 +40,7 @@ fn start_build<M: Service + Default>(
     let reading_rsm = server.rsm().clone();
     let upgrading_rsm = server.rsm().clone();
     let running = Running {
-        read_state: Arc::new(move || reading_rsm.with_machine(|state| read_state(state.machine()))),
+        read_state: Arc::new(move || reading_rsm.with_machine(|state| state.machine().state())),
         upgrade: Arc::new(move || drop(upgrading_rsm.upgrade())),
     };
     (running, vec![hosted(server.services(), move || server.kill())])
@@ -78,10 +75,10 @@ impl Group {
             let me = setup.me;
             let build = started.lock()[me].build;
             let (running, hosted) = match build {
-                0 => start_build(setup, build_0::read_state),
-                1 => start_build(setup, build_1::read_state),
-                2 => start_build(setup, build_2::read_state),
-                _ => start_build(setup, build_3::read_state),
+                0 => start_build::<build_0::Office>(setup),
+                1 => start_build::<build_1::Office>(setup),
+                2 => start_build::<build_2::Office>(setup),
+                _ => start_build::<build_3::Office>(setup),
             };
             started.lock()[me].running = Some(running);
             hosted

@@ -7,7 +7,6 @@
 //! The machine answers each request with the next number, or *ticket*. Each build after build 0
 //! adds a field that counts requests too, so its value shows when it was last reset.
 
-mod builds;
 mod group;
 
 use std::time::Duration;
@@ -15,10 +14,10 @@ use std::time::Duration;
 use labrt::{random_bool, random_range};
 use rsm::exactly_once::CallError;
 
+use crate::machines::offices::State;
+use crate::machines::offices::build_3::Request;
 use crate::seeds::for_seeds_or_given;
 use crate::support::GROUP_SIZE;
-use builds::State;
-use builds::build_3::Request;
 use group::{Client, Group, POLL_INTERVAL, PROGRESS_TIME};
 
 /// The target of one rolling upgrade.

@@ -28,6 +28,7 @@ use serde::{Deserialize, Serialize};
 use tester::{Cluster, ClusterOptions, hosted};
 
 use crate::early_builds::{Name, single_entry};
+use crate::machines::tickets::{Request, Tickets};
 use crate::seeds::for_seeds;
 use crate::support::{new_client_ends, new_disk};
 use chain::{TOO_DEEP, first, grown};
@@ -42,10 +43,13 @@ const FULL_LOG: u64 = 100;
 /// More requests than any test sends, so that no session expires.
 const SESSION_WINDOW: u64 = 1000;
 
-// A server encodes a snapshot either from the machine itself, or in the background from a copy.
-// These are booleans because an enum cannot be a const parameter.
-const IN_PLACE: bool = false;
-const FROM_COPY: bool = true;
+/// What a server encodes its snapshots from.
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+enum Source {
+    Machine,
+    /// A copy, in the background.
+    Copy,
+}
 
 /// Whether a server takes snapshots. Without them, it never stores its state.
 #[derive(Clone, Copy)]
@@ -56,31 +60,34 @@ enum Snapshots {
 
 // ---- Machines and servers ----
 
-/// A machine that appends an item for each request. `COPIES` is [`IN_PLACE`] or [`FROM_COPY`].
+/// A machine that appends an item for each request.
 #[derive(Clone, Serialize, Deserialize)]
-struct Shop<T, const COPIES: bool = IN_PLACE>(Vec<T>);
+struct Shop<T> {
+    source: Source,
+    items: Vec<T>,
+}
 
-impl<T: Item, const COPIES: bool> StateMachine for Shop<T, COPIES> {
+impl<T: Item> StateMachine for Shop<T> {
     type Request = u64;
     /// The number of intact items, provided that the requests were numbered from 0.
     type Reply = usize;
 
     fn do_op(&mut self, number: u64) -> usize {
-        self.0.push(T::new(number));
-        (0..).zip(&self.0).filter(|(number, item)| **item == T::new(*number)).count()
+        self.items.push(T::new(number));
+        (0..).zip(&self.items).filter(|(number, item)| **item == T::new(*number)).count()
     }
 
     fn copy_to_save(&self) -> Option<Self> {
-        COPIES.then(|| self.clone())
+        (self.source == Source::Copy).then(|| self.clone())
     }
 }
 
-impl<T: Item, const COPIES: bool> Service for Shop<T, COPIES> {
+impl<T: Item> Service for Shop<T> {
     const NAME: &'static str = "Shop";
 }
 
 fn empty_shop<T>() -> Shop<T> {
-    Shop(Vec::new())
+    Shop { source: Source::Machine, items: Vec::new() }
 }
 
 /// Returns its request.
@@ -175,16 +182,16 @@ fn a_build_that_cannot_read_the_log_leaves_it_to_the_one_that_can() {
     for_seeds(1, |_| {
         let disk = new_disk();
         let run_original_build = || {
-            let rsm = start(&disk, Snapshots::Off, Echo(None::<u32>)).unwrap();
+            let rsm = start(&disk, Snapshots::Off, Tickets::default()).unwrap();
             labrt::sleep(Duration::from_secs(1));
-            assert_eq!(rsm.submit(7), Ok(7));
+            assert_eq!(rsm.submit(Request::Read), Ok(0));
             rsm.kill();
         };
         run_original_build();
 
-        // This build has changed the type of requests from `u32` to `u64`.
+        // This build has changed the type of requests to `u64`.
         let before = disk.read_raft_state();
-        let refusal = start(&disk, Snapshots::Off, Echo(None::<u64>)).unwrap_err().to_string();
+        let refusal = start(&disk, Snapshots::Off, empty_shop::<Sound>()).unwrap_err().to_string();
         assert!(refusal.starts_with("this build cannot read a request in the log"), "{refusal}");
         assert_eq!(disk.read_raft_state(), before);
 
@@ -260,25 +267,22 @@ fn a_request_that_would_be_misread_is_rejected() {
 /// Real servers only log a skipped snapshot, so a user's test must fail, and name the field.
 #[test]
 fn a_skipped_snapshot_fails_a_simulated_test() {
-    fn check<const COPIES: bool>() {
-        let test = || {
-            run_service(&new_disk(), Snapshots::On, Shop::<Order, COPIES>(Vec::new()), 0..FULL_LOG)
-        };
+    for source in [Source::Machine, Source::Copy] {
+        let shop = Shop::<Order> { source, items: Vec::new() };
+        let test = || run_service(&new_disk(), Snapshots::On, shop, 0..FULL_LOG);
         let failure = sim::run(sim::Config::new(1), test).result.unwrap_err().to_string();
         for part in ["a snapshot of `lab_extensions::stored_types::Shop<", "`Order.memo`"] {
             assert!(failure.contains(part), "{failure}");
         }
     }
-    check::<IN_PLACE>();
-    check::<FROM_COPY>();
 }
 
 /// Refusing to start would make the data inaccessible, so the server runs without snapshots.
 #[test]
 fn existing_data_of_a_flawed_type_opens_and_keeps_its_log() {
-    fn check<T: Item, const COPIES: bool>() {
+    fn check<T: Item>(source: Source) {
         let disk = new_disk();
-        let shop = || Shop::<T, COPIES>(Vec::new());
+        let shop = || Shop::<T> { source, items: Vec::new() };
 
         // The group can begin with the flawed type only because it takes no snapshots yet.
         run_service(&disk, Snapshots::Off, shop(), 0..3);
@@ -288,9 +292,9 @@ fn existing_data_of_a_flawed_type_opens_and_keeps_its_log() {
     }
     for_seeds(1, |_| {
         allow_skipped_snapshots();
-        check::<Status, IN_PLACE>();
-        check::<Status, FROM_COPY>();
-        check::<Any, IN_PLACE>();
+        check::<Status>(Source::Machine);
+        check::<Status>(Source::Copy);
+        check::<Any>(Source::Machine);
     });
 }
 

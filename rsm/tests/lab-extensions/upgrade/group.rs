@@ -12,14 +12,26 @@ use rsm::{Options, Rsm, StateMachine, SubmitError};
 use tester::parts::Hosted;
 use tester::{Cluster, ClusterOptions, ServerSetup, hosted};
 
-use super::builds::{
-    Build, announcing, first, second, with_lower_version, with_other_field, without_field,
-    without_request,
+use crate::machines::sums::{
+    GrownRequest, Request, announcing, first, second, with_lower_version, with_other_field,
+    without_field, without_request,
 };
 use crate::support::{GROUP_SIZE, empty_service, server_options};
 
 /// So small that the servers take a snapshot every few requests.
 const MAX_RAFT_STATE: usize = 600;
+
+/// Selects one of the builds in [`sums`](crate::machines::sums).
+#[derive(Clone, Copy, Debug)]
+pub enum Build {
+    First,
+    Announcing,
+    Second,
+    WithoutRequest,
+    WithoutField,
+    WithOtherField,
+    WithLowerVersion,
+}
 
 /// A request to a server of any build.
 #[derive(Clone, Copy)]
@@ -88,16 +100,14 @@ impl Group {
     fn submit_at(&self, index: usize, call: Call) -> Result<u64, SubmitError> {
         let server = self.slots.lock()[index].server.clone().expect("all servers run");
         match (server, call) {
-            (Server::First(rsm), Call::Add(amount)) => rsm.submit(first::Request::Add(amount)),
+            (Server::First(rsm), Call::Add(amount)) => rsm.submit(Request::Add(amount)),
             (Server::First(rsm), Call::Read) if rsm.raft().state().is_leader() => {
                 Err(SubmitError::NotYet { server: index + 1, why: "it leads".to_owned() })
             }
             (Server::First(_), Call::Read) => Err(SubmitError::WrongLeader),
-            (Server::Announcing(rsm), Call::Add(amount)) => {
-                rsm.submit(announcing::Request::Add(amount))
-            }
-            (Server::Second(rsm), Call::Add(amount)) => rsm.submit(second::Request::Add(amount)),
-            (Server::Second(rsm), Call::Read) => rsm.submit(second::Request::Read),
+            (Server::Announcing(rsm), Call::Add(amount)) => rsm.submit(Request::Add(amount)),
+            (Server::Second(rsm), Call::Add(amount)) => rsm.submit(GrownRequest::Add(amount)),
+            (Server::Second(rsm), Call::Read) => rsm.submit(GrownRequest::Read),
             _ => panic!("all servers run"),
         }
     }

@@ -6,7 +6,6 @@
 //! The machine adds up numbers, and replies with the sum. [`Build::Second`] extends it with the
 //! request `Read`, and with a field that counts the additions.
 
-mod builds;
 mod group;
 
 use std::time::Duration;
@@ -16,8 +15,7 @@ use rsm::SubmitError;
 use tester::{assert_eq, lab_test};
 
 use crate::support::GROUP_SIZE;
-use builds::Build;
-use group::{Call, Group};
+use group::{Build, Call, Group};
 
 #[test]
 fn an_old_group_is_upgraded_and_its_data_is_protected() {

@@ -1,4 +1,4 @@
-//! Four successive builds of a ticket office, for the tests of rolling upgrades.
+//! Successive builds of a ticket office, for the tests of rolling upgrades.
 //!
 //! Each build is a module of its own, so that its types can have the same names as in the others,
 //! just as they would in successive versions of a program.
@@ -18,16 +18,34 @@ pub struct State {
     pub counters: Vec<u64>,
 }
 
+/// The machine of any build.
+pub trait AnyOffice: Service + Default {
+    fn state(&self) -> State;
+}
+
+/// Defines the requests of one or more builds.
+macro_rules! requests {
+    ($name:ident: $($variant:ident)*) => {
+        #[derive(Clone, Serialize, Deserialize)]
+        #[serde(rename = "Request")]
+        pub enum $name { $($variant),* }
+    };
+}
+
+requests!(OneRequest: Old);
+requests!(TwoRequests: Old Third);
+requests!(ThreeRequests: Old Third Fourth);
+
 /// A build of a machine that answers every request with the next number. Each further field counts
 /// requests, so it shows when it was reset.
 macro_rules! build {
-    ($build:ident, version: $version:expr, requests: [$($variant:ident)*],
-     fields: [$($field:ident)*]) => {
+    (
+        $build:ident, version: $version:expr, requests: $request:ident, fields: [$($field:ident)*]
+    ) => {
         pub mod $build {
             use super::*;
 
-            #[derive(Clone, Serialize, Deserialize)]
-            pub enum Request { Old, $($variant),* }
+            pub use super::$request as Request;
 
             #[derive(Clone, Default, Serialize, Deserialize)]
             pub struct Office {
@@ -66,18 +84,23 @@ macro_rules! build {
                 const NAME: &'static str = "Office";
             }
 
-            pub fn read_state(Office { tickets, upgrades, $($field),* }: &Office) -> State {
-                let counters = vec![$(*$field),*];
-                State { tickets: *tickets, upgrades: upgrades.clone(), counters }
+            impl AnyOffice for Office {
+                fn state(&self) -> State {
+                    let counters = vec![$(self.$field),*];
+                    State { tickets: self.tickets, upgrades: self.upgrades.clone(), counters }
+                }
             }
         }
     };
 }
 
-build!(build_0, version: 0, requests: [], fields: []);
+build!(build_0, version: 0, requests: OneRequest, fields: []);
 // Build 1 has a new version, but no new request.
-build!(build_1, version: 1, requests: [], fields: [a]);
+build!(build_1, version: 1, requests: OneRequest, fields: [a]);
 // Build 2 has a new version, and adds a request.
-build!(build_2, version: 2, requests: [Third], fields: [a b]);
+build!(build_2, version: 2, requests: TwoRequests, fields: [a b]);
 // Build 3 adds another request, and keeps the version.
-build!(build_3, version: 2, requests: [Third Fourth], fields: [a b c]);
+build!(build_3, version: 2, requests: ThreeRequests, fields: [a b c]);
+
+// Another successor of build 0, which differs from it only in a field.
+build!(same_version, version: 0, requests: OneRequest, fields: [a]);

@@ -17,12 +17,11 @@ macro_rules! build {
             pub enum Request { Old, $($variant),* }
 
             #[derive(Default, Serialize, Deserialize)]
-            pub struct Office { tickets: u64, now: LogTime }
+            pub struct Office { pub tickets: u64, pub now: LogTime }
 
             impl StateMachine for Office {
                 type Request = Request;
                 type Reply = u64;
-                const ANNOUNCES: bool = true;
 
                 fn do_op(&mut self, _: Request) -> u64 {
                     self.tickets += 1;
