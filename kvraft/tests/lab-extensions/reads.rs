@@ -21,7 +21,7 @@ use tester::{Client, ServerName, assert_eq, lab_test};
 use crate::harness::{MAX_RAFT_STATE, Servers};
 
 /// A timeout that no read of these tests reaches.
-const LONG_TIMEOUT: Duration = Duration::from_secs(60);
+const LONG_TIMEOUT: Duration = Duration::from_mins(1);
 
 // ---- Ordinary workloads ----
 

@@ -7,6 +7,7 @@
 //!
 //! The harness checks a history of all calls for linearizability, except those of `clerk.bare()`.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -92,9 +93,10 @@ fn check_late_duplicate(max_raft_state: Option<usize>) {
         harness.append(&clerk, "k", &number.to_string());
     }
     let answer = send_copy();
-    assert!(
-        matches!(answer, Err(PutAppendError::SessionEnded { .. })),
-        "a late duplicate of an ended session gets {answer:?}"
+    assert_matches!(
+        answer,
+        Err(PutAppendError::SessionEnded { .. }),
+        "the answer to a late duplicate of an ended session"
     );
 
     // The rule also holds after a restart.
@@ -102,8 +104,9 @@ fn check_late_duplicate(max_raft_state: Option<usize>) {
     group.start_servers();
     harness.append(&clerk, "k", "!");
     let answer = send_copy();
-    assert!(
-        matches!(answer, Err(PutAppendError::SessionEnded { .. })),
+    assert_matches!(
+        answer,
+        Err(PutAppendError::SessionEnded { .. }),
         "after a restart, a late duplicate of an ended session gets {answer:?}: the sessions are \
          lost"
     );

@@ -171,7 +171,7 @@ fn four_hundred_clients_share_the_writes_of_a_slow_disk() {
 
 /// The options for tests that watch a cluster for a minute or more.
 fn long_run_options() -> TestOptions {
-    TestOptions::default().time_limit(Duration::from_secs(300))
+    TestOptions::default().time_limit(Duration::from_mins(5))
 }
 
 /// A leader whose disk takes half a second is slow but not dead. Replacing it repeatedly would cost
@@ -188,7 +188,7 @@ fn a_leader_with_a_slow_disk_is_replaced_once_at_most() {
         let term_before = highest_term();
 
         harness.cluster().group(0).persister(leader).set_write_time(Duration::from_millis(500));
-        let end = labrt::now() + Duration::from_secs(60);
+        let end = labrt::now() + Duration::from_mins(1);
         let mut version = 1;
         while labrt::now() < end {
             assert_eq!(clerk.put("k", "v", Version::new(version)), Ok(()));
@@ -228,7 +228,7 @@ fn a_dead_follower_costs_little() {
 
         // An idle minute must cost less than two transfers of that snapshot.
         let before = harness.cluster().bytes_total();
-        labrt::sleep(Duration::from_secs(60));
+        labrt::sleep(Duration::from_mins(1));
         let bytes = harness.cluster().bytes_total() - before;
         println!("{bytes} bytes in an idle minute with a dead follower");
         assert!(bytes < 2 * MISSED_BYTES as u64, "{bytes} bytes in an idle minute");

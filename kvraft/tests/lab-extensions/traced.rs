@@ -1,6 +1,7 @@
 //! Tracing must not change a run, and the trace must be consistent. The key/value service is a good
 //! subject, because it uses every layer that emits events.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -99,7 +100,7 @@ fn group_by_call(records: &[Record]) -> Calls<'_> {
 /// Every call begins by being sent, and a reply arrives only if the request was handled.
 fn check_calls_are_consistent(calls: &Calls) {
     for (call, events) in calls {
-        assert!(matches!(events[0], rpc::What::Sent { .. }), "{call}: {events:?}");
+        assert_matches!(events[0], rpc::What::Sent { .. }, "{call}: {events:?}");
         if events.iter().any(|event| matches!(event, rpc::What::Answered { .. })) {
             assert!(events.contains(&&rpc::What::Delivered), "{call}: {events:?}");
             assert!(events.contains(&&rpc::What::Handled), "{call}: {events:?}");

@@ -1,5 +1,7 @@
 //! A client for [restarts on the same disks](crate::same_disk), which shardkv's tests share.
 
+use std::assert_matches;
+
 use kvapi::{Clerk, Error, Version};
 
 use crate::same_disk::Client;
@@ -11,7 +13,7 @@ pub fn new_writer(clerk: impl Clerk + Send + 'static, number: usize) -> Client {
     let mut puts = 0;
     Box::new(move || {
         let result = clerk.put(&key, "value", Version::new(puts));
-        assert!(matches!(result, Ok(()) | Err(Error::Maybe)), "Put {puts} of {key}: {result:?}");
+        assert_matches!(result, Ok(()) | Err(Error::Maybe), "Put {puts} of {key}");
         puts += 1;
     })
 }

@@ -26,7 +26,7 @@ const MAX_KEPT_BYTES: usize = 64 << 20;
 /// Snapshots keep the log below 1 MiB, so that it hardly counts.
 const MAX_RAFT_STATE: usize = 1 << 20;
 /// On threads, a million Puts in a row take a long time.
-const TIME_LIMIT: Duration = Duration::from_secs(600);
+const TIME_LIMIT: Duration = Duration::from_mins(10);
 
 /// A million clients make one Put each and then stay silent. The test counts all memory that the
 /// server holds for them in the end: sessions, log, snapshot and everything else.

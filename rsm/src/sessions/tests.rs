@@ -4,6 +4,7 @@
 //! expires. `request_id(session, opened, number)` identifies a request: `opened` is the time at
 //! which its client last opened or renewed the session, and all copies have the same `number`.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use super::{Admission, Last, RequestId, SessionId, Sessions, Stamp};
@@ -183,7 +184,7 @@ fn a_release_drops_the_reply_and_changes_no_decision() {
         let is_release = bits >> 62 == 0; // one in four
 
         if is_release {
-            assert!(matches!(new.admit(id.release()), Admission::Ended { .. }));
+            assert_matches!(new.admit(id.release()), Admission::Ended { .. });
             assert_ne!(old.admit(RequestId { number: 0, ..id }), Admission::Execute);
             assert_eq!(stored_reply(&new, id.session), None);
             if stored_reply(&old, id.session).is_some() {

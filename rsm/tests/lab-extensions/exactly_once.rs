@@ -87,7 +87,7 @@ fn tickets_under_restarts(clerk_of_task: impl Fn(&Cluster) -> Arc<Clerk<Tickets>
     let mut tickets: Vec<u64> =
         clients.into_iter().flat_map(|client| client.join().unwrap()).collect();
     tickets.sort_unstable();
-    let doubled = tickets.windows(2).find(|pair| pair[0] == pair[1]);
+    let doubled = tickets.array_windows().find(|[ticket, next]| ticket == next);
     if let Some([ticket, _]) = doubled {
         panic!("two calls got ticket {ticket}: what was executed before is lost");
     }

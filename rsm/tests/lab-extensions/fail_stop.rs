@@ -2,6 +2,7 @@
 //! These tests run on threads, where a panic ends only one task; in a simulation it would end the
 //! run. The last two tests check the errors for an oversized request and for a killed server.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use rsm::{Error, MAX_REQUEST_BYTES, Options, Rsm, SubmitError};
@@ -162,7 +163,7 @@ fn requests_have_a_limit() {
 
         let before = server.raft().persist_bytes();
         let large = server.submit(vec![1; MAX_REQUEST_BYTES]);
-        assert!(matches!(large, Err(SubmitError::TooLarge { limit: MAX_REQUEST_BYTES, .. })));
+        assert_matches!(large, Err(SubmitError::TooLarge { limit: MAX_REQUEST_BYTES, .. }));
         assert_eq!(server.raft().persist_bytes(), before, "nothing was proposed");
 
         // A request of 3 MiB must work, even as a sequence, which takes more memory than bytes do.

@@ -3,6 +3,7 @@
 //! A request of a new kind is rejected during a rollout, and accepted after it. So a copy that the
 //! network holds back for long enough is executed, although a later one was rejected.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use labrpc::{Group, Host, LinkFaults};
@@ -99,7 +100,7 @@ fn a_request_whose_only_copy_is_rejected_is_never_executed() {
     for_seeds(5, |_| {
         let rollout = Rollout::begin();
         let outcome = rollout.send_new_request();
-        assert!(matches!(outcome, Err(CallError::Rejected(_))), "{outcome:?}");
+        assert_matches!(outcome, Err(CallError::Rejected(_)));
         assert_eq!(rollout.finish(), 0);
     });
 }
@@ -116,7 +117,7 @@ fn a_rejected_retry_does_not_speak_for_a_delayed_attempt() {
         rollout.disturb_next_attempt(LinkFaults { latency: DELAY, ..LinkFaults::default() });
 
         let outcome = rollout.send_new_request();
-        assert!(matches!(outcome, Err(CallError::RetryRejected(_))), "{outcome:?}");
+        assert_matches!(outcome, Err(CallError::RetryRejected(_)));
         assert_eq!(rollout.finish(), 1);
     });
 }
@@ -127,6 +128,6 @@ fn a_rejection_does_not_speak_for_a_duplicate() {
         let rollout = Rollout::begin();
         rollout.disturb_next_attempt(LinkFaults { duplicate: 1.0, ..LinkFaults::default() });
         let outcome = rollout.send_new_request();
-        assert!(matches!(outcome, Err(CallError::RetryRejected(_))), "{outcome:?}");
+        assert_matches!(outcome, Err(CallError::RetryRejected(_)));
     });
 }

@@ -40,7 +40,7 @@ pub type Client = Box<dyn FnMut(Instant) -> bool + Send>;
 /// The options of such a test. The simulator's pauses are off, because they would cost virtual
 /// time, and so change the capacity.
 pub fn options() -> TestOptions {
-    TestOptions::default().without_pauses().time_limit(Duration::from_secs(300))
+    TestOptions::default().without_pauses().time_limit(Duration::from_mins(5))
 }
 
 /// Measures the capacity of the service of `group`, overloads it, and checks what it answers.

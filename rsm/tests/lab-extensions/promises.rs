@@ -2,6 +2,7 @@
 //! `Unknown` and `Unreadable` leave that open, and `TimedOut` comes at the deadline. The machine
 //! hands out consecutive tickets, so the next ticket shows how many requests were executed.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -113,7 +114,7 @@ fn a_rejected_request_is_not_executed() {
         assert_eq!(take_ticket(&clerk), Ok(1));
 
         let outcome = clerk.call(Request::Padded("x".repeat(MAX_REQUEST_BYTES)));
-        assert!(matches!(outcome, Err(CallError::Rejected(_))), "{outcome:?}");
+        assert_matches!(outcome, Err(CallError::Rejected(_)));
         assert_eq!(take_ticket(&clerk), Ok(2));
         cluster.end();
     });
@@ -141,10 +142,7 @@ fn a_request_whose_reply_is_unreadable_does_not_count_as_rejected() {
     lab_test!(|| {
         let cluster = start_cluster();
         let outcome = new_clerk::<Other>(&cluster).call(Request::Take);
-        assert!(
-            matches!(outcome, Err(CallError::Unreadable(_))),
-            "a call whose reply is unreadable returns {outcome:?}"
-        );
+        assert_matches!(outcome, Err(CallError::Unreadable(_)), "the reply is unreadable");
         assert_eq!(
             take_ticket(&new_clerk(&cluster)),
             Ok(2),
@@ -169,7 +167,7 @@ fn only_a_refusal_of_the_arguments_counts_as_rejected() {
     let outcome_of = |error| CallError::from(labrpc::Unanswered::Rejected(error));
 
     for outcome in errors_about("arguments").map(outcome_of) {
-        assert!(matches!(outcome, CallError::Rejected(_)), "{outcome:?}");
+        assert_matches!(outcome, CallError::Rejected(_));
     }
     for outcome in errors_about("reply").map(outcome_of) {
         assert!(!matches!(outcome, CallError::Rejected(_)), "{outcome:?}");
@@ -181,7 +179,7 @@ fn only_a_refusal_of_the_arguments_counts_as_rejected() {
 fn tasks_that_share_a_clerk_keep_their_deadlines_and_their_order() {
     const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
     const OUTAGE: Duration = Duration::from_secs(5);
-    const LONG_TIMEOUT: Duration = Duration::from_secs(60);
+    const LONG_TIMEOUT: Duration = Duration::from_mins(1);
 
     lab_test!(|| {
         let cluster = start_cluster();

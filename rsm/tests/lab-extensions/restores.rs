@@ -4,6 +4,7 @@
 //! future. Each test then loses the reply to a request, and cuts the clerk off until its session
 //! has expired. The retry must not pass for a new request.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -154,5 +155,5 @@ fn a_damaged_snapshot_converts_to_an_error_of_the_start() {
 
     let error = has_snapshot(&disk).unwrap_err();
 
-    assert!(matches!(error, rsm::Error::Raft(raft::Error::Corrupt(_))), "{error}");
+    assert_matches!(error, rsm::Error::Raft(raft::Error::Corrupt(_)));
 }

@@ -28,7 +28,7 @@ fn call_as_future(clerk: &Clerk<Tickets>, deadline: labrt::Instant) -> bool {
     } else {
         executor.spawn(clerk.call_async_within(deadline - labrt::now(), REQUEST));
     }
-    executor.run(Duration::from_secs(60));
+    executor.run(Duration::from_mins(1));
     matches!(executor.outputs[..], [Ok(_)])
 }
 

@@ -29,7 +29,7 @@ use std::time::Duration;
 use allocator as _;
 
 /// Only a failing run waits for that long, however busy its machine is.
-const WAIT_LIMIT: Duration = Duration::from_secs(120);
+const WAIT_LIMIT: Duration = Duration::from_mins(2);
 
 /// Runs `scenario` so many times in one simulation in the fine mode. It gets a task of its own,
 /// because the test's task never stalls.

@@ -19,8 +19,8 @@ const STORE: &str = "store";
 const NEW_GID: Gid = Gid::new(2);
 
 fn simulate(test: fn(Service)) {
-    let mut config = sim::Config::new(1).runaway(Duration::from_secs(300));
-    config.time_limit = Duration::from_secs(600);
+    let mut config = sim::Config::new(1).runaway(Duration::from_mins(5));
+    config.time_limit = Duration::from_mins(10);
     config.standstill = config.time_limit;
     if let Err(failure) = sim::run(config, move || test(Service::start())).result {
         panic!("{failure}");

@@ -12,7 +12,7 @@ use crate::machines::journal::Journal;
 use crate::support::{GROUP_SIZE, server_options};
 
 /// Long enough for all calls of a test.
-pub const AMPLE_TIME: Duration = Duration::from_secs(60);
+pub const AMPLE_TIME: Duration = Duration::from_mins(1);
 
 /// A typed request, whose reply is whether it is the first one in the journal.
 pub struct Record(pub usize);

@@ -116,7 +116,7 @@ impl Fixture {
 /// A separate network with one server, whose link is so slow that it never replies in time.
 pub fn hanging_server() -> labrpc::Group {
     let group = labrpc::Group::new(1);
-    let hangs = labrpc::LinkFaults { latency: Duration::from_secs(60), ..Default::default() };
+    let hangs = labrpc::LinkFaults { latency: Duration::from_mins(1), ..Default::default() };
     group.hosts()[0].serve([]);
     group.network().set_link("client>S0", hangs).unwrap();
     group

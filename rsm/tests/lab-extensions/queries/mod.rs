@@ -9,6 +9,7 @@
 
 mod fixture;
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -105,7 +106,7 @@ fn servers_without_queries_reject_them_unless_one_has_been_upgraded() {
             clerk.query_until(soon(), at_least(1)),
             clerk.wait_until(soon(), at_least(1)).map(Some),
         ] {
-            assert!(matches!(outcome, Err(CallError::Rejected(_))), "{outcome:?}");
+            assert_matches!(outcome, Err(CallError::Rejected(_)));
         }
         clerk.call(Request::Take).unwrap();
 
@@ -114,7 +115,7 @@ fn servers_without_queries_reject_them_unless_one_has_been_upgraded() {
         group.start_server(0);
         group.connect_all();
         let outcome = clerk.query_until(soon(), at_least(1));
-        assert!(matches!(outcome, Ok(Some(2)) | Err(CallError::TimedOut)), "{outcome:?}");
+        assert_matches!(outcome, Ok(Some(2)) | Err(CallError::TimedOut));
         cluster.end();
     });
 }
@@ -142,9 +143,9 @@ fn waiters_outlast_a_leader_and_write_nothing() {
         fixture.wait_until_ready();
 
         // The waiters renew their calls several times, first at one leader and then at the next.
-        let for_one = fixture.spawn_waiter(1, Duration::from_secs(60));
-        let for_two = fixture.spawn_waiter(2, Duration::from_secs(60));
-        let also_for_two = fixture.spawn_waiter(2, Duration::from_secs(60));
+        let for_one = fixture.spawn_waiter(1, Duration::from_mins(1));
+        let for_two = fixture.spawn_waiter(2, Duration::from_mins(1));
+        let also_for_two = fixture.spawn_waiter(2, Duration::from_mins(1));
         labrt::sleep(Duration::from_secs(5));
         assert_eq!(fixture.leader().log_length, 1, "entries while clients only wait");
 

@@ -12,6 +12,7 @@
 mod chain;
 mod items;
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::time::Duration;
@@ -256,7 +257,7 @@ fn a_request_that_would_be_misread_is_rejected() {
     for_seeds(1, |_| {
         let rsm = start(&new_disk(), Snapshots::Off, Echo(None::<BTreeMap<Name, Status>>)).unwrap();
         let outcome = rsm.submit(single_entry(Status::Paid));
-        assert!(matches!(outcome, Err(SubmitError::Encode(_))), "{outcome:?}");
+        assert_matches!(outcome, Err(SubmitError::Encode(_)));
         assert_eq!(rsm.submit(BTreeMap::new()), Ok(BTreeMap::new()));
         rsm.kill();
     });

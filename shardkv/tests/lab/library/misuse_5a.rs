@@ -4,6 +4,8 @@
 //! `Superseded`, and the caller computes it again. One that would lose data, however often it is
 //! computed, returns an error. Neither may affect the configuration or the data.
 
+use std::assert_matches;
+
 use shardkv::{Change, ConfigError, ControllerError, Gid, Groups, SHARDS, ShardConfig, ShardId};
 use tester::{assert_eq, lab_test};
 
@@ -206,8 +208,9 @@ fn a_group_that_lost_its_disks_5a() {
         fixture.wipe_group(wiped_gid);
 
         let result = controller.change_config_to(&controller.config_after_leave(wiped_gid));
-        assert!(
-            matches!(result, Err(ControllerError::Refused { gid, .. }) if gid.get() == wiped_gid),
+        assert_matches!(
+            result,
+            Err(ControllerError::Refused { gid, .. }) if gid.get() == wiped_gid,
             "group {wiped_gid} has lost its disks and cannot hand its shards over, so the change \
              must be refused, but it returns {result:?}"
         );

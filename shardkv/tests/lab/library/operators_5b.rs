@@ -7,6 +7,7 @@
 
 mod interrupted;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Version};
@@ -304,7 +305,7 @@ fn the_loss_of_a_group_can_be_accepted_5b() {
         // The group can leave only after its loss has been accepted.
         config.leave_balance(&[Gid::new(gid)]).unwrap();
         let refused = operator.change_config_to(&config);
-        assert!(matches!(refused, Err(ControllerError::Refused { .. })), "{refused:?}");
+        assert_matches!(refused, Err(ControllerError::Refused { .. }));
         assert_eq!(operator.accept_loss(Gid::FIRST), Ok(false), "no shard moves away from it");
         assert_eq!(operator.accept_loss(Gid::new(gid)), Ok(true));
         fixture.witness.forget_keys();

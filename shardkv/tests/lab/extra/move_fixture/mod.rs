@@ -93,7 +93,7 @@ pub const REQUEST_TIME: Duration = Duration::from_millis(300);
 /// The time in which a request reaches a leader and its log. It is far below any caller's timeout.
 pub const DELIVERY_TIME: Duration = Duration::from_millis(50);
 /// These tests make many moves. They limit the time of each call rather than the total time.
-const TEST_LIMIT: Duration = Duration::from_secs(3600);
+const TEST_LIMIT: Duration = Duration::from_hours(1);
 
 /// The size of the Raft state in bytes that causes a snapshot. A few writes are enough to reach it.
 pub const MAX_RAFT_STATE: usize = 2000;

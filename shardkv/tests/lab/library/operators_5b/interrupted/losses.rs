@@ -3,6 +3,7 @@
 //! Such a group cannot hand its shards over, so the change fails with `Refused` until the operator
 //! accepts the loss. Each shard then continues with whatever keys had reached its new owner.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Error};
@@ -29,8 +30,9 @@ pub fn lose_disks(fixture: &Fixture, gid: u64) {
 #[track_caller]
 pub fn accept_loss_after_refusal(fixture: &Fixture, lost_gid: u64) {
     let result = fixture.controller.init_controller();
-    assert!(
-        matches!(result, Err(ControllerError::Refused { gid, .. }) if gid.get() == lost_gid),
+    assert_matches!(
+        result,
+        Err(ControllerError::Refused { gid, .. }) if gid.get() == lost_gid,
         "init_controller returns {result:?} although group {lost_gid} has lost its data; this \
          breaks the rule \"no data is given up until its loss is accepted\""
     );
