@@ -21,6 +21,11 @@ pub(crate) enum Difference {
 impl Difference {
     /// Says what differs and what to do. It names the kinds of request that `log` has there.
     pub(crate) fn describe<M: StateMachine>(self, log: &[(Index, Command)]) -> String {
+        self.describe_with(log, kind::<M>)
+    }
+
+    /// The part of [`describe`](Difference::describe) that is the same for all machines.
+    fn describe_with(self, log: &[(Index, Command)], kind: fn(&[u8]) -> Option<Name>) -> String {
         let (entries, results, earlier) = match self {
             Difference::Replies { first, last } => (
                 first..=last,
@@ -33,8 +38,7 @@ impl Difference {
         };
 
         let suspects = log.iter().filter(|(index, _)| entries.contains(&index.get()));
-        let kinds: BTreeSet<Name> =
-            suspects.filter_map(|(_, command)| kind::<M>(command)).collect();
+        let kinds: BTreeSet<Name> = suspects.filter_map(|(_, command)| kind(command)).collect();
         let requests = match Vec::from_iter(kinds).join(", ") {
             kinds if kinds.is_empty() => String::new(),
             kinds => format!(" (requests: {kinds})"),
