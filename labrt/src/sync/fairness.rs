@@ -30,15 +30,15 @@ impl Fairness {
         DropGuard::new(&self.waiters, |waiters| _ = waiters.fetch_sub(1, Relaxed))
     }
 
-    /// Whether the holder should hand the lock over now. It reads the clock only if somebody waits.
+    /// Whether a thread waits for the lock.
     #[inline]
-    pub(super) fn is_handover_due(&self) -> bool {
-        self.waiters.load(Relaxed) > 0 && self.begin_interval()
+    pub(super) fn has_waiters(&self) -> bool {
+        self.waiters.load(Relaxed) > 0
     }
 
-    /// Begins the next interval, if the last one is over.
-    #[cold]
-    fn begin_interval(&self) -> bool {
+    /// Begins the next interval if the last one is over. If so, the holder should hand the lock
+    /// over now.
+    pub(super) fn begin_interval(&self) -> bool {
         let now = crate::now();
         let is_over = now.as_nanos() >= self.next_handover.load(Relaxed);
         if is_over {

@@ -121,10 +121,11 @@ impl LockState {
     /// [`on_release`](LockState::on_release) for a task that does not go on to wait. The fine mode
     /// has a point afterwards, which belongs to the line that has taken the lock.
     pub(super) fn on_unlock(&self) {
-        if !fine::is_on() {
-            return self.on_release();
-        }
+        if fine::is_on() { self.on_unlock_in_fine_mode() } else { self.on_release() }
+    }
 
+    #[cold]
+    fn on_unlock_in_fine_mode(&self) {
         let taken_at = sim::with_world(|world| world.tasks.taken_at(self.address()));
         self.on_release();
         if let Some(at) = taken_at {

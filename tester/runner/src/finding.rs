@@ -222,8 +222,7 @@ impl Warning {
 /// The time of the run, as its log and its page show it. Unlike [`labrt::now`], it is the same on
 /// all nodes, whatever their clocks show.
 pub fn run_time() -> Duration {
-    let simulated = labrt::sim::task_context().map(|context| context.time);
-    simulated.unwrap_or_else(|| Duration::from_nanos(labrt::now().as_nanos()))
+    labrt::sim::virtual_time().unwrap_or_else(|| Duration::from_nanos(labrt::now().as_nanos()))
 }
 
 /// A time of the run in nanoseconds, as traces have it.

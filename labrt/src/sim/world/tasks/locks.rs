@@ -32,9 +32,14 @@ impl Tasks {
         // Nearly always, the last lock that was taken is released first.
         if self.held_locks.last().is_some_and(|lock| lock.address == address) {
             self.held_locks.pop();
-        } else if let Some(position) =
-            self.held_locks.iter().rposition(|lock| lock.address == address)
-        {
+        } else {
+            self.record_unlock_out_of_order(address);
+        }
+    }
+
+    #[cold]
+    fn record_unlock_out_of_order(&mut self, address: usize) {
+        if let Some(position) = self.held_locks.iter().rposition(|lock| lock.address == address) {
             self.held_locks.remove(position);
         }
     }
