@@ -14,8 +14,8 @@ use labrt::channel::{Receiver, RecvTimeoutError};
 use super::gate::{Gate, fail_unsent};
 use super::withdrawals::{WITHDRAWN, Withdrawals};
 use crate::config::for_clients;
-use crate::membership::peer::Peer;
 use crate::membership::report;
+use crate::peer::Peer;
 
 /// While a server is unreachable, the client asks this often whether the members have changed.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);

@@ -13,7 +13,8 @@ use log::warn;
 use raft::ServerId;
 
 use crate::config::Config;
-use crate::membership::group::{Group, Role};
+use crate::peer::Role;
+use crate::server::group::Group;
 use crate::server::repair::Repair;
 use crate::server::running::Running;
 use crate::server::watch::watch;

@@ -14,7 +14,7 @@ use anyhow::{Context as _, anyhow};
 use labrt::Persister;
 use labrt::files::{self, Folder};
 
-use super::Unfit;
+use super::errors::Unfit;
 use super::filesystem::{
     cannot, check_location, check_restored, has_log, is_data, is_log, make_private,
 };

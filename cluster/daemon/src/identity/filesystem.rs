@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use labrt::files;
 
-use super::Unfit;
+use super::errors::Unfit;
 
 /// The file that records to which server and cluster the directory belongs.
 pub(super) const IDENTITY_FILE: &str = "identity.json";
@@ -38,7 +38,7 @@ fn is_simulated(dir: &Path) -> bool {
 }
 
 /// The names of the files in a directory, and of the links to files.
-pub(super) fn file_names(dir: &Path) -> std::io::Result<Vec<String>> {
+fn file_names(dir: &Path) -> std::io::Result<Vec<String>> {
     if is_simulated(dir) {
         return files::open(dir)?.list();
     }
@@ -51,6 +51,15 @@ pub(super) fn file_names(dir: &Path) -> std::io::Result<Vec<String>> {
         }
     }
     Ok(names)
+}
+
+/// Whether a data directory is missing or has no files of a server. Other files, such as `.keep`,
+/// do not count. False if the directory cannot be read.
+pub fn is_empty(dir: &Path) -> bool {
+    match file_names(dir) {
+        Ok(names) => !names.iter().any(|name| is_data(name)),
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    }
 }
 
 pub(super) fn has_file(dir: &Path, name: &str) -> bool {
@@ -84,7 +93,7 @@ pub(super) fn has_log(dir: &Path) -> bool {
 
 /// Refuses an empty directory that lies directly above or below a server's data, because `--data`
 /// is then probably wrong.
-pub(super) fn check_location(dir: &Path) -> Result<(), Unfit> {
+pub(crate) fn check_location(dir: &Path) -> Result<(), Unfit> {
     if is_simulated(dir) {
         return Ok(());
     }

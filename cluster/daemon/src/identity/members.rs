@@ -13,15 +13,15 @@ use anyhow::{Context as _, ensure};
 use labrt::Persister;
 
 use super::directory::DataDir;
-use super::filesystem::{give_files_to_owner_of, is_log};
+use super::errors::Removed;
+use super::filesystem::{give_files_to_owner_of, is_empty, is_log};
 use super::roster::Roster;
 use super::rules::majority;
 use super::startup::check_owner;
 use super::stored::{AddressOverrides, Stored};
-use super::{Removed, is_empty};
 use crate::advice::format_ids;
 use crate::config::Config;
-use crate::membership::peer::{Peer, Role, present};
+use crate::peer::{Peer, Role, present};
 
 /// Records the servers in `config` as the members, in the data directory of this stopped server.
 /// Returns a sentence for the operator.

@@ -23,13 +23,11 @@
 //! peer does not answer at its address, the one from that peer's handshake is tried next.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 
 use serde::{Deserialize, Serialize};
 
-use super::Identity;
 use super::stored::Stored;
-use crate::membership::peer::{Peer, Role, changes, present};
+use crate::peer::{Peer, Role, changes, present};
 
 /// All members and former members of a cluster.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
@@ -120,51 +118,5 @@ impl Stored {
     /// The addresses of all members at the last start, if the file has them.
     pub(super) fn all_addresses(&self) -> Option<BTreeMap<u32, String>> {
         self.addresses.keys().eq(&self.members).then(|| self.addresses.clone())
-    }
-}
-
-/// Recording the members and their addresses.
-impl Identity {
-    /// Saves the membership that is committed at `index`. Returns whether it has changed.
-    pub(crate) fn save_roster(&self, peers: &[Peer], index: u64) -> bool {
-        let mut stored = self.stored.lock();
-        // After a restart, Raft's commit index may still be behind the saved membership. Do not
-        // replace that membership with an older one.
-        let is_known = stored.roster.as_ref().is_some_and(|roster| {
-            roster.peers == peers
-                || (changes(&roster.peers), roster.index) > (changes(peers), index)
-        });
-        if peers.is_empty() || is_known {
-            return false;
-        }
-
-        let first = stored.roster.as_ref().map_or(stored.members.len(), |roster| roster.first);
-        stored.members = present(peers).into_keys().collect();
-        stored.roster = Some(Roster { first, peers: peers.to_vec(), index });
-        drop(stored);
-        self.save();
-        true
-    }
-
-    /// Whether addresses from the command `members` override those in the log.
-    pub(crate) fn has_moves(&self) -> bool {
-        !self.stored.lock().moved.is_empty()
-    }
-
-    /// Applies [`Stored::settle_moves`], and saves the result. Returns whether any override ended.
-    pub(crate) fn settle_moves(&self) -> bool {
-        let mut stored = self.stored.lock();
-        let handshakes = self.handshakes.lock();
-        let moves_before = stored.moved.len();
-        let peers: Vec<&Stored> = handshakes.admitted.values().map(|peer| &peer.stored).collect();
-        stored.settle_moves(&peers);
-        let has_changed = stored.moved.len() < moves_before;
-        drop((stored, handshakes));
-
-        if has_changed {
-            self.unannounced.term_or_move.store(true, Ordering::Release);
-            self.save();
-        }
-        has_changed
     }
 }

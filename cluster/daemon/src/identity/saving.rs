@@ -2,7 +2,8 @@
 //!
 //! Changes are first made to a copy in memory, `Identity::stored`, and [`Identity::save`] writes
 //! that copy to the disk if it differs from the file. Routine changes, such as a higher commit
-//! index, are only *noted* in memory, and are saved together about once a second.
+//! index, are only *noted* in memory, and are saved together about once a second. A change of the
+//! members is saved immediately.
 //!
 //! A new *epoch*, which is the version of the data directory that peers remember, takes the
 //! opposite order. If a peer saw it before it was on the disk, a crash would leave this server with
@@ -14,8 +15,11 @@ use raft::Raft;
 
 use super::disk::{DiskVersion, last_entry};
 use super::filesystem::IDENTITY_FILE;
+use super::roster::Roster;
+use super::stored::Stored;
 use super::terms::Terms;
 use super::{Identity, Renewal, SavedFile};
+use crate::peer::{Peer, changes, present};
 
 /// Recording which entries are committed.
 impl Identity {
@@ -113,5 +117,51 @@ impl Identity {
             self.stored.lock().contradicted = contradicted;
         }
         self.save();
+    }
+}
+
+/// Recording the members and their addresses.
+impl Identity {
+    /// Saves the membership that is committed at `index`. Returns whether it has changed.
+    pub(crate) fn save_roster(&self, peers: &[Peer], index: u64) -> bool {
+        let mut stored = self.stored.lock();
+        // After a restart, Raft's commit index may still be behind the saved membership. Do not
+        // replace that membership with an older one.
+        let is_known = stored.roster.as_ref().is_some_and(|roster| {
+            roster.peers == peers
+                || (changes(&roster.peers), roster.index) > (changes(peers), index)
+        });
+        if peers.is_empty() || is_known {
+            return false;
+        }
+
+        let first = stored.roster.as_ref().map_or(stored.members.len(), |roster| roster.first);
+        stored.members = present(peers).into_keys().collect();
+        stored.roster = Some(Roster { first, peers: peers.to_vec(), index });
+        drop(stored);
+        self.save();
+        true
+    }
+
+    /// Whether addresses from the command `members` override those in the log.
+    pub(crate) fn has_moves(&self) -> bool {
+        !self.stored.lock().moved.is_empty()
+    }
+
+    /// Applies [`Stored::settle_moves`], and saves the result. Returns whether any override ended.
+    pub(crate) fn settle_moves(&self) -> bool {
+        let mut stored = self.stored.lock();
+        let handshakes = self.handshakes.lock();
+        let moves_before = stored.moved.len();
+        let peers: Vec<&Stored> = handshakes.admitted.values().map(|peer| &peer.stored).collect();
+        stored.settle_moves(&peers);
+        let has_changed = stored.moved.len() < moves_before;
+        drop((stored, handshakes));
+
+        if has_changed {
+            self.unannounced.term_or_move.store(true, Ordering::Release);
+            self.save();
+        }
+        has_changed
     }
 }

@@ -13,8 +13,8 @@ use raft::offline::SavedHeader;
 
 use super::directory::DataDir;
 use super::disk::{DiskSummary, last_entry};
+use super::errors::{Removed, Unfit};
 use super::stored::Stored;
-use super::{Removed, Unfit};
 use crate::advice::{Advice, History, format_ids};
 use crate::config::Config;
 

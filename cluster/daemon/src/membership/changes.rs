@@ -20,10 +20,10 @@ use raft::membership::{Change, ChangeError};
 use raft::rpc::ChangeMembers;
 use raft::{Raft, ServerId};
 
-use crate::client::affinity::ClusterDigest;
+use crate::affinity::ClusterDigest;
 use crate::config::for_clients;
-use crate::membership::peer::{Peer, changes};
 use crate::membership::report::{Report, ask_all_with_retry, fetch_members, keep_cluster};
+use crate::peer::{Peer, changes};
 pub(crate) use foreign::refuse_foreign;
 pub use wish::{Problem, Wish};
 

@@ -19,7 +19,7 @@ use wire::tls::server_name;
 
 use crate::certs;
 use crate::config::{Config, Members, Settings, addresses_for_servers, for_servers};
-use crate::identity;
+use crate::identity::{self, UsedCluster};
 use crate::membership::report;
 use search::Search;
 
@@ -62,14 +62,6 @@ pub(crate) fn find_members(
 
     settings.cluster = Some(Members(members));
     Ok(())
-}
-
-/// A running cluster that may have executed requests.
-pub(crate) struct UsedCluster {
-    /// The id of a member that is running.
-    pub(crate) server: u32,
-    /// The digest of the initial state, if the cluster began with `init`.
-    pub(crate) initial_state: Option<u64>,
 }
 
 /// Asks the other servers in `config` whether they belong to such a cluster.

@@ -10,8 +10,8 @@ use clap::Subcommand;
 
 use crate::config::{Members, for_clients, for_servers};
 use crate::membership::changes::{Cluster, Problem, RETRY_INTERVAL, Wish};
-use crate::membership::peer::{Peer, Role, present};
 use crate::membership::report::ANSWER_TIMEOUT;
+use crate::peer::{Peer, Role, present};
 
 /// The longest wait for a new server to start and to receive the log.
 const START_TIMEOUT: Duration = Duration::from_secs(15 * 60);

@@ -9,7 +9,7 @@ use labrt::net::Listener;
 use log::{info, warn};
 
 use crate::config::{Config, for_servers, resolve};
-use crate::membership::group::Group;
+use crate::server::group::Group;
 
 /// Tracks this server's address in the list of members.
 #[derive(Debug)]

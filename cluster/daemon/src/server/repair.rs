@@ -9,7 +9,7 @@ use std::time::Duration;
 use labrt::Instant;
 use log::{info, warn};
 
-use crate::membership::group::Group;
+use crate::server::group::Group;
 use crate::server::running::Running;
 use crate::server::snapshot;
 

@@ -3,13 +3,18 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpListener;
+use std::time::Duration;
 
 use labrt::net::Listener;
+use raft::Index;
 use rsm::{Rsm, StateMachine};
 
 #[cfg(doc)]
-use crate::membership::group::Group;
-use crate::monitoring::health::Readiness;
+use crate::server::group::Group;
+
+/// Receives the result of a readiness check, or the reason why the server is not ready. It is
+/// called on any thread and must not block.
+pub type Readiness = Box<dyn FnOnce(Result<(), &'static str>) + Send>;
 
 /// A [`Program`](crate::host::Program) that has started.
 pub trait Running: Send + Sync + 'static {
@@ -59,5 +64,41 @@ impl Front {
         add_port: impl Fn(TcpListener) + Send + 'static,
     ) -> Front {
         Front { run: Box::new(run), stop: Box::new(stop), add_port: Box::new(add_port) }
+    }
+}
+
+/// A [`Running`] without its type.
+pub(super) trait Executing: Send + Sync {
+    fn executed_index(&self) -> Index;
+    fn longest_backlog(&self) -> Duration;
+    fn machine_activity(&self) -> Option<(u64, &'static str)>;
+    fn background_snapshot(&self) -> Option<Index>;
+    fn is_stopped(&self) -> bool;
+    fn has_withdrawn(&self) -> bool;
+}
+
+impl<R: Running> Executing for R {
+    fn executed_index(&self) -> Index {
+        self.rsm().executed_index()
+    }
+
+    fn longest_backlog(&self) -> Duration {
+        self.rsm().longest_backlog()
+    }
+
+    fn machine_activity(&self) -> Option<(u64, &'static str)> {
+        self.rsm().machine_activity()
+    }
+
+    fn background_snapshot(&self) -> Option<Index> {
+        self.rsm().background_snapshot()
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.rsm().raft().state().is_stopped()
+    }
+
+    fn has_withdrawn(&self) -> bool {
+        self.rsm().has_withdrawn()
     }
 }

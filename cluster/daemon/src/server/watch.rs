@@ -9,8 +9,8 @@ use raft::{Raft, Term};
 use rsm::{Rsm, StateMachine};
 
 use crate::config::Config;
-use crate::membership::group::Group;
 use crate::process::Process;
+use crate::server::group::Group;
 use crate::server::own_address::OwnAddress;
 
 /// The interval at which a server checks its own state.

@@ -11,7 +11,7 @@ use crate::config::Members;
 use crate::identity::disk::DiskSummary;
 use crate::identity::roster::Roster;
 use crate::identity::stored::{Founders, Origin, Stored};
-use crate::membership::peer::Role;
+use crate::peer::Role;
 
 const DISK: DiskSummary = DiskSummary { has_data: true, is_blank: false, term: 1, last: 1 };
 

@@ -16,7 +16,7 @@ use crate::identity::disk::DiskSummary;
 use crate::identity::handshakes::HANDSHAKE_LIFETIME;
 use crate::identity::stored::{Origin, Stored};
 use crate::identity::{Identity, join};
-use crate::membership::peer::Peer;
+use crate::peer::Peer;
 
 /// Skips the time that a new server gives all running servers to call it.
 fn stop_waiting_for_peers(server: &Identity) {

@@ -15,7 +15,7 @@ use crate::identity::disk::DiskSummary;
 use crate::identity::filesystem::IDENTITY_FILE;
 use crate::identity::stored::{Origin, Stored};
 use crate::identity::{Identity, has_data};
-use crate::membership::peer::Peer;
+use crate::peer::Peer;
 
 /// Servers 1 to 3. Each has a real directory for `identity.json`, and keeps its log in memory.
 pub(super) struct Group {

@@ -11,7 +11,7 @@ use wire::{Introduction as _, Verdict};
 
 use super::fixture::{Group, ID_FREE, ID_IN_USE, both_admit, connect, peers_with_port};
 use crate::identity::stored::Stored;
-use crate::membership::peer::Role;
+use crate::peer::Role;
 
 #[test]
 fn stale_and_replaced_directories_are_refused() {

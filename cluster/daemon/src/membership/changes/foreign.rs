@@ -7,9 +7,9 @@
 use anyhow::{bail, ensure};
 
 use super::wish::{Wish, next_id};
-use crate::client::affinity::ClusterDigest;
-use crate::membership::peer::Peer;
+use crate::affinity::ClusterDigest;
 use crate::membership::report::connect_and_ask;
+use crate::peer::Peer;
 
 /// Fails if a server of another cluster answers at the address that `wish` gives to a member of
 /// `our_cluster`. A new server does not answer yet, so silence is no obstacle.

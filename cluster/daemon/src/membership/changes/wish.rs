@@ -8,7 +8,7 @@ use raft::consensus::ChangeRejected;
 use raft::membership::Change;
 
 use crate::config::for_servers;
-use crate::membership::peer::{Peer, Role};
+use crate::peer::{Peer, Role};
 
 /// A membership change that a user has requested.
 #[derive(Clone, Debug)]

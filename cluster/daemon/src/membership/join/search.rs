@@ -22,11 +22,11 @@ use log::warn;
 
 use super::{Addresses, Join};
 use crate::advice::{Advice, IF_NEW};
-use crate::client::affinity::ClusterDigest;
+use crate::affinity::ClusterDigest;
 use crate::config::{CLUSTER_REQUIRED, addresses_for_servers};
 use crate::identity::{self, DirectoryState, Removed};
-use crate::membership::peer::{Peer, changes, present};
 use crate::membership::report::{self, Report};
+use crate::peer::{Peer, changes, present};
 
 /// The pause before the other servers are asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);

@@ -12,7 +12,7 @@ use crate::identity::epoch::Epoch;
 use crate::identity::roster::Roster;
 use crate::identity::rules::{Caller, Decision, Handshake};
 use crate::identity::stored::{Founders, Origin, Stored};
-use crate::membership::peer::{Peer, Role, present};
+use crate::peer::{Peer, Role, present};
 
 /// Stands for a sequence of committed entries.
 pub(super) type HistoryId = u8;

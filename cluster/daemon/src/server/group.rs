@@ -1,4 +1,5 @@
-//! The members of a cluster, which can change while it is running.
+//! A running server's place in its cluster: the members, which can change, and what the server
+//! reports about itself.
 //!
 //! ```text
 //!   Raft's log ─┬─ after each change ─────▶ Group ─▶ connections (wire)
@@ -10,7 +11,8 @@
 //! [`Peer`] is the same with its id.
 //!
 //! This file connects a server to the members, and answers questions about them. `upkeep` saves
-//! committed changes, and `leaderless` explains to the operator why elections fail.
+//! committed changes, and `leaderless` explains to the operator why elections fail. Readiness and
+//! metrics are in [`health`](crate::health).
 
 mod leaderless;
 mod upkeep;
@@ -27,19 +29,21 @@ use raft::membership::Directory;
 use raft::{Command, Index, Raft};
 
 use crate::advice::Advice;
-use crate::client::affinity::ClusterId;
+use crate::affinity::ClusterId;
 use crate::config::{Config, addresses_for_servers, for_servers, warnings};
 use crate::identity::{Identity, Unfit, has_data};
 use crate::membership::changes::{Wish, refuse_foreign};
-pub use crate::membership::peer::{Peer, Role, changes, present};
 use crate::membership::report::{self, Report};
-use crate::monitoring::health::MachineProgress;
+pub use crate::peer::{Peer, Role, changes, present};
+use crate::server::progress::MachineProgress;
+use crate::server::running::Running;
 
-/// The members of a cluster, as a server knows them.
+/// The members of a cluster as a running server knows them, with its connections to them and the
+/// state that it reports.
 pub struct Group {
     /// The id of this server.
-    pub(crate) id: u32,
-    pub(crate) endpoint: wire::Endpoint,
+    pub(super) id: u32,
+    pub(super) endpoint: wire::Endpoint,
     /// The options with which this server calls one that is not a member.
     client_options: wire::Options,
     /// The file `identity.json`. `None` if the server keeps everything in memory.
@@ -55,11 +59,11 @@ pub struct Group {
     last_committed_change: Mutex<Option<Command>>,
 
     /// The server's disk, which is set once the server has started serving.
-    pub(crate) disk: OnceLock<Persister>,
+    pub(super) disk: OnceLock<Persister>,
     /// Set when the framework has started the program. Never set if the program starts itself.
-    pub(crate) machine: OnceLock<MachineProgress>,
+    pub(super) machine: OnceLock<MachineProgress>,
     /// The time since 1970 at which this server's certificate expires. `None` without TLS.
-    pub(crate) certificate_expires: Option<Duration>,
+    pub(super) certificate_expires: Option<Duration>,
     /// The warning to log if this server's host name resolves to a loopback address.
     loopback_warning: Option<String>,
     /// When this server last knew a leader. `None` once it has logged that there is none.
@@ -75,7 +79,7 @@ impl fmt::Debug for Group {
 /// The steps of starting a server, in their order.
 impl Group {
     /// The first `initial_count` of the `peers` were the members at the beginning of the log.
-    pub(crate) fn new(
+    pub(super) fn new(
         config: &Config,
         endpoint: wire::Endpoint,
         identity: Option<Arc<Identity>>,
@@ -163,6 +167,11 @@ impl Group {
              members. Copy the directory again if you can. Otherwise: {}",
             Advice::Refill(self.id).give()
         )))
+    }
+
+    /// Begins to follow the progress of the program's state machine, for readiness and metrics.
+    pub(crate) fn follow_machine<R: Running>(&self, running: &Arc<R>) {
+        self.machine.get_or_init(|| MachineProgress::new(Arc::<R>::downgrade(running)));
     }
 
     /// Prepares `raft` for contact with the other servers, so that it stops if a leader contradicts

@@ -3,53 +3,19 @@
 //! A machine that replays its log is far behind Raft. A busy one is behind too, but by a bounded
 //! time, so a readiness check waits that long to tell the two apart.
 
+mod stuck;
+
 use std::sync::Weak;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use raft::Index;
 
-use super::stuck::StuckWatch;
-use crate::host::Running;
-
-/// A [`Running`] without its type.
-pub(crate) trait Executing: Send + Sync {
-    fn executed_index(&self) -> Index;
-    fn longest_backlog(&self) -> Duration;
-    fn machine_activity(&self) -> Option<(u64, &'static str)>;
-    fn background_snapshot(&self) -> Option<Index>;
-    fn is_stopped(&self) -> bool;
-    fn has_withdrawn(&self) -> bool;
-}
-
-impl<R: Running> Executing for R {
-    fn executed_index(&self) -> Index {
-        self.rsm().executed_index()
-    }
-
-    fn longest_backlog(&self) -> Duration {
-        self.rsm().longest_backlog()
-    }
-
-    fn machine_activity(&self) -> Option<(u64, &'static str)> {
-        self.rsm().machine_activity()
-    }
-
-    fn background_snapshot(&self) -> Option<Index> {
-        self.rsm().background_snapshot()
-    }
-
-    fn is_stopped(&self) -> bool {
-        self.rsm().raft().state().is_stopped()
-    }
-
-    fn has_withdrawn(&self) -> bool {
-        self.rsm().has_withdrawn()
-    }
-}
+use super::running::Executing;
+use stuck::StuckWatch;
 
 /// Follows the machine of one server. One that is gone counts as having executed nothing.
-pub(crate) struct MachineProgress {
+pub(super) struct MachineProgress {
     /// Weak, because the server owns the group that owns this.
     server: Weak<dyn Executing>,
     /// The last index for which a check has waited in vain. Until the machine gets there, checks
@@ -66,7 +32,7 @@ pub(super) enum Execution {
 }
 
 impl MachineProgress {
-    pub(crate) fn new(server: Weak<dyn Executing>) -> MachineProgress {
+    pub(super) fn new(server: Weak<dyn Executing>) -> MachineProgress {
         let stuck_watch = StuckWatch::start(server.clone());
         MachineProgress { server, overdue: AtomicU64::new(0), stuck_watch }
     }
@@ -75,7 +41,7 @@ impl MachineProgress {
         self.server.upgrade().is_some_and(|server| self.stuck_watch.is_stuck(&*server))
     }
 
-    pub(crate) fn has_withdrawn(&self) -> bool {
+    pub(super) fn has_withdrawn(&self) -> bool {
         self.server.upgrade().is_some_and(|server| server.has_withdrawn())
     }
 

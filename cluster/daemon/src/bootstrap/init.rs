@@ -13,14 +13,11 @@ use labgob::{Fingerprint, RoundTrip as _};
 use labrt::Persister;
 use rsm::{Rsm, Snapshot, StateMachine};
 
-use super::directory::DataDir;
-use super::disk::DiskSummary;
-use super::filesystem::check_location;
-use super::restore::{Content, clear, data_dir, fill, is_vacant};
 use super::running_cluster::find_running_cluster;
-use super::stored::{Origin, Stored};
-use super::{Unfit, cannot_start, digest};
 use crate::config::Config;
+use crate::identity::{
+    Content, Unfit, cannot_start, check_location, clear, data_dir, digest, fill, is_vacant,
+};
 use crate::server::resources::bind;
 
 /// The state with which a new cluster begins.
@@ -99,7 +96,7 @@ pub(crate) fn init(config: &Config, state: InitialState) -> anyhow::Result<Strin
         })?;
     }
     let Some(cluster) = find_running_cluster(config)? else {
-        fill(config, Content::State(state.snapshot, Origin::InitialState(state.digest)), None)?;
+        fill(config, Content::of_initial_state(state.snapshot, state.digest), None)?;
         return Ok(format!("server {id} is ready to start a new cluster in {}", dir.display()));
     };
 
@@ -118,11 +115,4 @@ pub(crate) fn init(config: &Config, state: InitialState) -> anyhow::Result<Strin
          receives the data from the others",
         config.name
     ))
-}
-
-/// Whether Raft has saved nothing in this directory since `init`, so that it may yet bootstrap.
-pub(crate) fn is_fresh_from_init(directory: &DataDir, disk: &Persister) -> anyhow::Result<bool> {
-    let is_fresh =
-        |stored: Stored| stored.began_with_init() && stored.is_unused(DiskSummary::of(disk));
-    Ok(Stored::read_in(directory)?.is_some_and(is_fresh))
 }

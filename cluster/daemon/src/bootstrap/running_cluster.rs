@@ -8,14 +8,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrt::{Mutex, Persister};
-use wire::{Introduction, Verdict};
-
-use super::disk::DiskSummary;
-use super::rules::Handshake;
-use super::stored::{Founders, Stored};
 use crate::config::Config;
-use crate::membership::join::{UsedCluster, find_used_cluster};
+use crate::identity::{Callers, UsedCluster};
+use crate::membership::join::find_used_cluster;
 use crate::server::lone_server;
 use crate::server::resources::{bind, server_options};
 
@@ -37,10 +32,7 @@ pub(super) fn find_running_cluster(config: &Config) -> anyhow::Result<Option<Use
     let Some(listener) = bind(&config.listen).ok().filter(|_| has_fixed_port) else {
         return Ok(None);
     };
-    let callers = Arc::new(Callers {
-        own: Stored::new(&config.name, config.id, config.members.keys(), None),
-        with_data: Mutex::default(),
-    });
+    let callers = Arc::new(Callers::new(config));
 
     // A peer that has just been filled ends the wait too, because its command has listened already.
     let began = labrt::now();
@@ -48,36 +40,7 @@ pub(super) fn find_running_cluster(config: &Config) -> anyhow::Result<Option<Use
     lone_server::answer_handshakes(server_options(config), introduction, &listener, |endpoint| {
         let has_caller = endpoint.incoming_connections() > 0;
         let limit = if has_caller { LISTEN_TIME_MAX } else { LISTEN_TIME };
-        Ok(callers.with_data.lock().is_some() || began.elapsed() >= limit)
+        Ok(callers.has_one_with_data() || began.elapsed() >= limit)
     })?;
-
-    let member = callers.with_data.lock().take().filter(Handshake::is_from_used_cluster);
-    Ok(member.map(|Handshake { stored, .. }| UsedCluster {
-        server: stored.id,
-        initial_state: stored.initial_state(),
-    }))
-}
-
-/// Refuses every server, as an empty data directory would, and notes one that has data.
-struct Callers {
-    own: Stored,
-    with_data: Mutex<Option<Handshake>>,
-}
-
-impl Introduction for Callers {
-    fn facts(&self, _peer: u32, refusal: Option<&str>) -> Vec<u8> {
-        let empty_disk = DiskSummary::of(&Persister::new());
-        let mut handshake = Handshake::new(&self.own, empty_disk, &Founders::new());
-        handshake.refusal = refusal.map(str::to_owned);
-        serde_json::to_vec(&handshake).unwrap_or_default()
-    }
-
-    fn judge(&self, _from: u32, handshake: &[u8], _is_connected: bool) -> Verdict {
-        if let Ok(handshake) = serde_json::from_slice::<Handshake>(handshake)
-            && handshake.has_data
-        {
-            self.with_data.lock().get_or_insert(handshake);
-        }
-        Verdict::Refused(format!("server {} has not started yet", self.own.id))
-    }
+    Ok(callers.used_cluster())
 }

@@ -14,7 +14,7 @@ use std::fmt::Write as _;
 
 use raft::Raft;
 
-use crate::membership::group::Group;
+use crate::server::group::Group;
 
 /// Reads the value of one metric from the statistics of a connection.
 type PeerMetric = fn(&wire::PeerStats) -> u64;

@@ -4,9 +4,7 @@
 //! more than "running": see [`Group::await_ready`]. The check never blocks, and repeats itself on a
 //! timer instead.
 
-mod machine;
 mod metrics;
-mod stuck;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +15,11 @@ use raft::{Index, Raft};
 
 use crate::certs;
 use crate::identity::has_data;
-use crate::membership::group::{Group, Role};
 use crate::membership::report::{self, has_room};
-use machine::Execution;
-pub(crate) use machine::MachineProgress;
+use crate::peer::Role;
+use crate::server::group::Group;
+use crate::server::progress::{Execution, MachineProgress};
+pub use crate::server::running::Readiness;
 pub use metrics::Page;
 pub(crate) use metrics::prefix;
 
@@ -44,10 +43,6 @@ const PEER_UNREACHABLE: &str = "this server cannot reach a voter that the leader
 pub fn still_serves(reason: &str) -> bool {
     [FULL, FILES_MISSING, PEER_UNREACHABLE].contains(&reason)
 }
-
-/// Receives the result of a readiness check, or the reason why the server is not ready. It is
-/// called on any thread and must not block.
-pub type Readiness = Box<dyn FnOnce(Result<(), &'static str>) + Send>;
 
 impl Group {
     /// Whether this server may have started with an empty disk and has not recovered from the

@@ -10,8 +10,8 @@ use std::time::Duration;
 use labrt::net::{Acceptor, Listener, Stream};
 use labrt::{channel, oneshot};
 
-use super::web_pages::{PUBLIC_HOST_REFUSAL, public_host};
 use crate::server::running::Running;
+use crate::web_pages::{PUBLIC_HOST_REFUSAL, public_host};
 
 /// The number of HTTP requests that are answered at the same time. Further ones wait.
 const WORKERS: usize = 4;

@@ -16,7 +16,7 @@ use labrt::Instant;
 use log::{info, warn};
 use raft::Index;
 
-use super::machine::Executing;
+use crate::server::running::Executing;
 
 /// A machine counts as stuck once a single use of it has lasted this long.
 const STUCK_AFTER: Duration = Duration::from_secs(10);
