@@ -18,7 +18,7 @@ use labrt::{Mutex, net};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConnection, Connection, ServerConnection};
 
-use crate::tls::{Tls, server_name};
+use crate::tls::{Tls, is_server, server_name};
 
 /// How many encrypted bytes to read at once, which is about one full TLS record.
 const READ_BYTES: usize = 16 * 1024;
@@ -59,7 +59,18 @@ impl Stream {
         let name = ServerName::try_from(server_name(to)).map_err(io::Error::other)?;
         let session =
             ClientConnection::new(Arc::clone(&tls.client), name).map_err(io::Error::other)?;
-        Stream::shake_hands(tcp, session.into(), timeout)
+        let stream = Stream::shake_hands(tcp, session.into(), timeout)?;
+
+        // rustls has found the name, but it may be only the host name of another server. The text
+        // has rustls's phrase, which `PeerStats::is_another_server` looks for.
+        if !stream.certificate().is_some_and(|certificate| is_server(&certificate, to)) {
+            return Err(io::Error::other(format!(
+                "the certificate is not valid for name {:?}: it belongs to another server, which \
+                 has that as its host name",
+                server_name(to)
+            )));
+        }
+        Ok(stream)
     }
 
     /// Performs the server's side of the TLS handshake, within a time limit.

@@ -3,6 +3,10 @@
 //! All certificates of a cluster are signed by an authority that signs only for this cluster. The
 //! certificate of server 3 has the name `server-3`. Any other certificate belongs to a client.
 //!
+//! A server's certificate also has its host names, and server 3 may well run on a host `server-2`.
+//! So if the names begin with `server-3` and `localhost`, as they do in every certificate from the
+//! command `certs`, then the rest are host names, and confirm no id.
+//!
 //! Both sides of a connection between endpoints present a certificate (mutual TLS). A server both
 //! opens and accepts such connections, so [`Tls`] has settings for either role.
 
@@ -26,6 +30,9 @@ pub const HANDSHAKE: u8 = 0x16;
 
 /// The protocol that servers offer to each other in the handshake (ALPN).
 pub const PROTOCOL: &[u8] = b"wire/1";
+
+/// What precedes the id in the name of a server.
+const SERVER_PREFIX: &str = "server-";
 
 /// Why certificates cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -80,6 +87,11 @@ impl Tls {
         self.chain.first().is_some_and(|own| has_name(own, name))
     }
 
+    /// Whether the other servers accept this certificate as that of server `id`.
+    pub fn is_server(&self, id: u32) -> bool {
+        self.chain.first().is_some_and(|own| is_server(own, id))
+    }
+
     /// The settings for another protocol on the same port. Its clients may connect without a
     /// certificate, so the protocol itself must authenticate them.
     ///
@@ -92,12 +104,28 @@ impl Tls {
 
 /// The name in the certificate of a server.
 pub fn server_name(id: u32) -> String {
-    format!("server-{id}")
+    format!("{SERVER_PREFIX}{id}")
 }
 
-/// Whether `certificate` has the name of server `id`. This does not verify its signature.
+/// Whether `certificate` was issued for server `id`. This does not verify its signature.
 pub(crate) fn is_server(certificate: &CertificateDer<'_>, id: u32) -> bool {
-    has_name(certificate, &server_name(id))
+    match sole_owner(certificate) {
+        Some(owner) => owner == id,
+        None => has_name(certificate, &server_name(id)),
+    }
+}
+
+/// The id in a certificate whose names begin with `server-ID` and `localhost`. `None` for any other
+/// certificate, because another authority may order the names freely, or list several servers.
+fn sole_owner(certificate: &CertificateDer<'_>) -> Option<u32> {
+    let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
+    let mut names = certificate.valid_dns_names();
+    let first = names.next()?;
+    let id = first.strip_prefix(SERVER_PREFIX)?.parse().ok()?;
+
+    // A name such as `server-01` also parses, but can only be that of a host.
+    let is_id = first == server_name(id);
+    (is_id && names.next()? == "localhost").then_some(id)
 }
 
 fn has_name(certificate: &CertificateDer<'_>, name: &str) -> bool {

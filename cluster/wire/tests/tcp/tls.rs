@@ -43,9 +43,11 @@ impl Authority {
         Authority { issuer, folder }
     }
 
-    /// A certificate with this name, valid until the given year. Its owner trusts `trusted`.
-    fn certify(&self, name: &str, until: i32, trusted: &Authority) -> Tls {
-        let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
+    /// A certificate with these names, which commas separate. It is valid until the given year, and
+    /// its owner trusts `trusted`.
+    fn certify(&self, names: &str, until: i32, trusted: &Authority) -> Tls {
+        let names: Vec<String> = names.split(',').map(str::to_owned).collect();
+        let mut params = CertificateParams::new(names).unwrap();
         params.not_after = date_time_ymd(until, 1, 1);
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
@@ -57,9 +59,9 @@ impl Authority {
         Tls::load(&trusted.folder.path().join("ca"), &certificate_file, &key_file).unwrap()
     }
 
-    /// A valid certificate with this name, whose owner trusts this authority.
-    fn issue(&self, name: &str) -> Tls {
-        self.certify(name, FAR_FUTURE, self)
+    /// A valid certificate with these names, whose owner trusts this authority.
+    fn issue(&self, names: &str) -> Tls {
+        self.certify(names, FAR_FUTURE, self)
     }
 }
 
@@ -146,7 +148,7 @@ fn a_false_certificate_is_refused_by_name() {
     let foreign = Authority::new();
     let (server, address) = server(Some(authority.issue("server-1")));
 
-    let name = "the certificate does not have the name server-2";
+    let name = "the certificate was not issued for server-2";
     assert_refused(address, Some(authority.issue("server-3")), name);
     assert_refused(address, Some(authority.issue("client")), name);
 
@@ -175,4 +177,38 @@ fn a_server_with_the_wrong_certificate_is_not_called() {
 
     let (_plain, address) = server(None);
     assert_refused(address, caller(), "no connection with TLS");
+}
+
+/// The certificates have the names that the command `certs` gives them.
+#[test]
+fn a_host_name_does_not_pass_for_the_id_of_another_server() {
+    let authority = Authority::new();
+    let on_host = |id: u32, host: &str| {
+        Some(authority.issue(&format!("server-{id},localhost,127.0.0.1,{host}")))
+    };
+
+    // Each of the two servers runs on a host with the name of the other, which does no harm.
+    let (_server, address) = server(on_host(1, "server-2"));
+    let tls = on_host(2, "server-1");
+    let caller = Endpoint::start(Options { tls, ..options(2, address) }).unwrap();
+    wait_for("a reply", || caller.end(1).call::<Echo>(&vec![1]) == Ok(vec![1]));
+
+    // Server 3 can neither call as server 2, nor answer as server 1.
+    assert_refused(address, on_host(3, "server-2"), "was not issued for server-2");
+    let (_wrong, address) = server(on_host(3, "server-1"));
+    assert_refused(address, on_host(2, "kv2"), "not valid for name \"server-1\"");
+}
+
+#[test]
+fn another_authority_may_list_the_names_in_its_own_way() {
+    let authority = Authority::new();
+    for names in [
+        "localhost,server-2",
+        "kv2,localhost,server-2",
+        "server-01,localhost,server-2",
+        "server-1,server-2,server-3,localhost",
+    ] {
+        assert!(authority.issue(names).is_server(2), "{names}");
+        assert!(!authority.issue(names).is_server(4), "{names}");
+    }
 }
