@@ -52,7 +52,7 @@ pub(crate) enum Kind {
     Ack = 8,
     /// The sender is alive.
     Ping = 9,
-    /// A reply with [`labrpc::Refusal::NotLeader`]. Sent only if the hello has allowed it.
+    /// A reply with [`labrpc::Refusal::NotLeader`].
     NotLeader = 10,
     /// The same with [`labrpc::Refusal::Busy`].
     Busy = 11,

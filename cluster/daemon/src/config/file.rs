@@ -58,12 +58,6 @@ fn parse<S: DeserializeOwned>(text: &str) -> Result<S, Problem> {
         }
     }
 
-    if let Some(key) = options.get_ref().keys().find(|key| key.get_ref() == "wait-for-all") {
-        let message = "delete this line. Empty servers always wait, because only the command \
-                       `init` creates a cluster";
-        return Err(Problem::at(key, message.to_owned()));
-    }
-
     S::deserialize(Deserializer::from(options.clone()))
         .map_err(|error| blame::<S>(options.get_ref(), error.message()))
 }
@@ -180,7 +174,6 @@ mod tests {
             (3, "log-bytes = \"64MiB\"", "without quotes or a unit"),
             (3, "log-bytes = -1", "a whole number"),
             (3, "insecure = \"yes\"", "true or false"),
-            (3, "wait-for-all = true", "delete this line"),
             (3, "log_bytes = 20000", "spelled log-bytes"),
             (3, "listn = \"a:1\"", "unknown option"),
             (3, "name = “kvd”", "U+201C"),

@@ -14,6 +14,7 @@ mod wish;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use anyhow::ensure;
 use labrpc::ClientEnd;
 use raft::consensus::ChangeRejected;
 use raft::membership::{Change, ChangeError};
@@ -22,7 +23,9 @@ use raft::{Raft, ServerId};
 
 use crate::affinity::ClusterDigest;
 use crate::config::for_clients;
-use crate::membership::report::{Report, ask_all_with_retry, fetch_members, keep_cluster};
+use crate::membership::report::{
+    Report, ask_all_with_retry, fetch_members, keep_cluster, refuse_outdated,
+};
 use crate::peer::{Peer, changes};
 pub(crate) use foreign::refuse_foreign;
 pub use wish::{Problem, Wish};
@@ -122,6 +125,19 @@ impl Cluster {
         self.survey().peers
     }
 
+    /// Like [`list`](Cluster::list), for a client's first contact with the cluster.
+    ///
+    /// # Errors
+    /// If no server answers, or if the servers run a release that is too old.
+    pub(crate) fn first_list(&self) -> anyhow::Result<Vec<Peer>> {
+        let answers = self.collect_reports();
+        refuse_outdated(&answers.own_cluster)?;
+
+        let peers = self.evaluate(answers, None).peers;
+        ensure!(!peers.is_empty(), "no server lists its members: {}", self.problem());
+        Ok(peers)
+    }
+
     /// Like [`list`](Cluster::list), but retries until a server answers, at most until `deadline`.
     fn list_until(&self, deadline: labrt::Instant) -> Vec<Peer> {
         loop {
@@ -133,8 +149,7 @@ impl Cluster {
         }
     }
 
-    /// Finds the members and the leader. The leader's list is preferred, because a follower may
-    /// have a longer one, with a change that is about to be overwritten.
+    /// Finds the members and the leader.
     fn survey(&self) -> Survey {
         let own = self.local.as_ref().map(|raft| Peer::all(&raft.members()));
         if self.local.as_ref().is_some_and(|raft| raft.state().is_leader()) {
@@ -143,8 +158,13 @@ impl Cluster {
                 possible_leaders: self.others.clone(),
             };
         }
+        self.evaluate(self.collect_reports(), own)
+    }
 
-        let Answers { own_cluster: reports, foreign_ids } = self.collect_reports();
+    /// Chooses among the lists in `answers` and this server's `own`. The leader's is preferred,
+    /// because a follower may have a longer one, with a change that is about to be overwritten.
+    fn evaluate(&self, answers: Answers, own: Option<Vec<Peer>>) -> Survey {
+        let Answers { own_cluster: reports, foreign_ids } = answers;
         let leaders = reports.iter().filter(|(_, report)| report.leads.is_some());
         if let Some((end, report)) = leaders.max_by_key(|(_, report)| report.leads) {
             return Survey { peers: report.latest.clone(), possible_leaders: vec![end.clone()] };
@@ -164,7 +184,7 @@ impl Cluster {
     }
 
     /// Describes the connection to each server, to explain why none has listed the members.
-    pub fn problem(&self) -> String {
+    fn problem(&self) -> String {
         let observed = |wire::PeerStats { peer, connected, problem, .. }| {
             let state = if connected { "connected, but no list" } else { "still connecting" };
             format!("server {peer}: {}", problem.as_deref().unwrap_or(state))

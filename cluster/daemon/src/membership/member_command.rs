@@ -123,8 +123,7 @@ struct Connection {
 /// Asks the servers in `options` for the members, and connects to those too.
 fn connect_to_all(mut options: wire::Options) -> anyhow::Result<Connection> {
     let asked = Cluster::at(options.clone())?;
-    let peers = asked.list();
-    ensure!(!peers.is_empty(), "no server lists its members: {}", asked.problem());
+    let peers = asked.first_list()?;
     add_members(&mut options, &peers);
     Ok(Connection { cluster: asked.reconnect(options.clone())?, options, peers })
 }

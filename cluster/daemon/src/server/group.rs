@@ -260,7 +260,7 @@ impl Group {
             is_full: !has_room,
             lacks_data: !has_data(disk),
             has_withdrawn: self.machine.get().is_some_and(MachineProgress::has_withdrawn),
-            is_unused,
+            is_unused: Some(is_unused),
             connected: self.connected(),
             ..membership
         }

@@ -11,6 +11,7 @@ mod fixture;
 mod initial_state;
 mod members;
 mod one_cluster;
+mod outdated;
 mod readiness;
 mod repeated_init;
 mod restore;

@@ -44,11 +44,3 @@ fn an_empty_server_names_init_and_serves_after_it() {
     servers.kill(1);
     assert_refused(&mut kvd(&servers, Some("init")), "has data");
 }
-
-#[test]
-fn a_file_with_wait_for_all_is_refused() {
-    let servers = rig::Servers::new("kvd-wait-for-all", TIMEOUT);
-    let file = servers.folder.join("kvd.toml");
-    std::fs::write(&file, "wait-for-all = true\n").unwrap();
-    assert_refused(kvd(&servers, None).arg("--config").arg(file), "delete this line");
-}

@@ -24,7 +24,7 @@ pub struct PeerStats {
 impl PeerStats {
     /// Whether the server at the peer's address has said, or its certificate shows, that it has
     /// another id or belongs to a cluster of another name. A refusal crosses the network only as
-    /// text, so this looks for the phrases that release 0.1.17 sends too.
+    /// text, so this looks for phrases, which the last release must send too.
     #[doc(hidden)] // for daemon
     pub fn is_another_server(&self) -> bool {
         let phrases =

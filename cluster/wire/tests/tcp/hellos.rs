@@ -3,15 +3,14 @@
 //! A *hello* is the first frame of a connection. It is encoded by hand here, in order to send what
 //! no endpoint would. It goes to server 1 of the cluster `test`, whose other member is server 2.
 
-use std::collections::BTreeMap;
 use std::io::Read;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use wire::{Endpoint, Limits, Options, VERSION};
+use wire::{Limits, VERSION};
 
 use super::raw::{connect, hello_frame};
-use super::{local_listener, server, wait_for};
+use super::{server, wait_for};
 
 struct Hello {
     version: u16,
@@ -56,25 +55,4 @@ fn a_false_identity_is_refused_by_name() {
     // The real server 2 gets an answer without any such reason.
     let welcome = answer_to(VALID, address);
     assert!(!welcome.is_empty() && !welcome.contains("server"), "{welcome:?}");
-}
-
-/// A server of release 0.1.17 sends full fingerprints only to a caller that sets bit 0, and the
-/// kind of a refusal only to one that sets bit 1. This release reads neither.
-#[test]
-fn every_hello_has_the_flags_that_release_0_1_17_needs() {
-    for me in [2, wire::CLIENT] {
-        let (listener, address) = local_listener();
-        let mut members = BTreeMap::from([(1, address.to_string())]);
-        if me != wire::CLIENT {
-            members.insert(me, "127.0.0.1:0".to_owned());
-        }
-        let _caller = Endpoint::start(Options::new("test", me, members)).unwrap();
-
-        // The magic number, the frame's length and its kind precede the flags.
-        let (mut stream, _) = listener.accept().unwrap();
-        stream.read_exact(&mut [0; wire::MAGIC.len() + 4 + 1]).unwrap();
-        let mut flags = [0; 8];
-        stream.read_exact(&mut flags).unwrap();
-        assert_eq!(u64::from_le_bytes(flags) & 0b11, 0b11, "from {me}");
-    }
 }

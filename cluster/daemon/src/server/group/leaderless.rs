@@ -45,7 +45,7 @@ impl Group {
 
         let reports = self.collect_reports(raft);
         let full: Vec<u32> =
-            reports.iter().filter(|(_, report)| report.is_full).map(|(id, _)| *id).collect();
+            reports.iter().filter(|(_, report)| !report.has_room).map(|(id, _)| *id).collect();
         if !full.is_empty() {
             return format!("a disk is full. {}", Advice::MakeRoom(full).give());
         }
