@@ -16,7 +16,7 @@ use labrt::{Instant, Mutex};
 use crate::hello::CLIENT;
 
 /// How long the limit for clients stays lowered after the system has refused a thread.
-const SHORTAGE_DURATION: Duration = Duration::from_secs(60);
+const SHORTAGE_DURATION: Duration = Duration::from_mins(1);
 
 /// The time that disconnected clients get to free their threads, before more are disconnected.
 const SHED_INTERVAL: Duration = Duration::from_secs(1);

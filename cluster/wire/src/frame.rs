@@ -263,6 +263,8 @@ impl<R: Read> FrameReader<R> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use rand::{Rng, RngExt, SeedableRng};
     use rand_xoshiro::Xoshiro256PlusPlus;
 
@@ -284,7 +286,7 @@ mod tests {
         assert_eq!(reader.next().unwrap(), frame(Kind::Request, true, 7, &vec![3; CHUNK_BYTES]));
         assert_eq!(reader.next().unwrap(), frame(Kind::Ping, false, 0, &[]));
         assert_eq!(reader.next().unwrap(), frame(Kind::Reply, false, u64::MAX, b"done"));
-        assert!(matches!(reader.next(), Err(FrameError::Io(_))), "the end");
+        assert_matches!(reader.next(), Err(FrameError::Io(_)), "the end");
     }
 
     /// A frame with one flipped bit is never taken for another frame.

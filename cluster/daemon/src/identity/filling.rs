@@ -147,7 +147,7 @@ fn remove_marker(directory: &DataDir) -> anyhow::Result<()> {
 /// directory for a new one.
 fn remove_partial_data(directory: &DataDir) -> anyhow::Result<()> {
     let names = directory.files.list().with_context(|| cannot("list", &directory.path))?;
-    let is_partial = |name: &str| name != RESTORING && is_data(name.trim_end_matches(".tmp"));
+    let is_partial = |name: &str| name != RESTORING && is_data(name.trim_suffix(".tmp"));
     for name in names.iter().filter(|name| is_partial(name)) {
         let removed = directory.files.remove(name);
         removed.with_context(|| cannot("remove", &directory.path.join(name)))?;

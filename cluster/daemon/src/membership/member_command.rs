@@ -14,7 +14,7 @@ use crate::membership::report::ANSWER_TIMEOUT;
 use crate::peer::{Peer, Role, present};
 
 /// The longest wait for a new server to start and to receive the log.
-const START_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+const START_TIMEOUT: Duration = Duration::from_mins(15);
 
 /// The pause before a change is requested again, after the leader has refused it for now.
 const REFUSAL_PAUSE: Duration = RETRY_INTERVAL.saturating_mul(2);

@@ -16,7 +16,7 @@ use crate::server::own_address::OwnAddress;
 /// The interval at which a server checks its own state.
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+const DAY: Duration = Duration::from_hours(24);
 
 /// The log warns once a day if the server's certificate expires within this many days.
 const CERTIFICATE_WARNING_DAYS: u32 = 30;

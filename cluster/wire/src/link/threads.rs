@@ -185,7 +185,7 @@ impl Link {
             Kind::NotLeader => (Ok(body), Some(Refusal::NotLeader)),
             Kind::Busy => (Ok(body), Some(Refusal::Busy)),
             Kind::NoReply => (Err(CallError::NoReply), None),
-            Kind::Failed => (Err(CallError::Remote(String::from_utf8_lossy(&body).into())), None),
+            Kind::Failed => (Err(CallError::Remote(String::from_utf8_lossy_owned(body))), None),
             kind => return Err(CloseReason::Unexpected(kind)),
         };
         self.calls.complete_with_refusal(call, outcome, refusal);

@@ -29,7 +29,7 @@ fn answer_to(hello: Hello, address: SocketAddr) -> String {
 
     let mut answer = Vec::new();
     let _ = stream.read_to_end(&mut answer); // A welcome does not end the connection.
-    String::from_utf8_lossy(&answer).into_owned()
+    String::from_utf8_lossy_owned(answer)
 }
 
 #[test]

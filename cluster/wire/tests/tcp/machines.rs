@@ -42,7 +42,7 @@ pub fn start_server(net: &SimNet, id: u32, ClusterSize(count): ClusterSize) -> (
     let owned = endpoint.clone();
     node.spawn("main", move || {
         let _owned = owned;
-        labrt::sleep(Duration::from_secs(3600));
+        labrt::sleep(Duration::from_hours(1));
     });
     (node, endpoint)
 }

@@ -3,6 +3,7 @@
 //! The test follows server 3 through all three changes, as server 1 sees them. One [`ClientEnd`]
 //! must stay usable throughout. The servers' `Echo` returns its argument, and `Hang` never answers.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -49,7 +50,7 @@ fn assert_removal_fails_calls(endpoint: &Endpoint, end: &ClientEnd) {
     // The deadline is 2 s, but only the simulator is punctual enough for a limit below that.
     let limit = Duration::from_secs(if labrt::is_simulated() { 1 } else { 20 });
     let reply = last_reply.recv_timeout(limit);
-    assert!(matches!(reply, Ok(Err(CallError::NoReply))), "the call did not fail immediately");
+    assert_matches!(reply, Ok(Err(CallError::NoReply)), "the call did not fail immediately");
     assert_eq!(end.call::<Echo>(&vec![3]), Err(CallError::NoReply));
 }
 

@@ -14,7 +14,7 @@ use rig::{Servers, succeeds};
 use serde_json::{Value, json};
 
 /// The longest wait for anything, which allows for a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Takes a job for ten minutes, so that it does not return during a test.
 const TAKE: &str = r#"{"Take":{"hide_ms":600000}}"#;

@@ -13,7 +13,7 @@ use std::time::Duration;
 use rig::{Servers, succeeds};
 
 /// The longest wait for anything, which allows for a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 fn certs(servers: &Servers) -> PathBuf {
     servers.folder.join("certs")

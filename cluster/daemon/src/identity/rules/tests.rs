@@ -3,6 +3,7 @@
 //! In each test, server 1 has the file `ours`, and is called by server 2 with the file `theirs`.
 //! Both have data.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use super::{Caller, Decision, Handshake, Situation, decide};
@@ -115,7 +116,7 @@ fn only_directories_from_the_same_backup_bootstrap_together() {
     const OTHER_BACKUP: u64 = 8;
     let ours = restored(1, BACKUP);
     assert_eq!(decide_on_call(&ours, &restored(2, BACKUP)).offer.len(), 2);
-    assert!(matches!(expect_refusal(&ours, &restored(2, OTHER_BACKUP)), Advice::Choose(..)));
+    assert_matches!(expect_refusal(&ours, &restored(2, OTHER_BACKUP)), Advice::Choose(..));
 }
 
 /// Whether server 1 exits once the `callers` have called it from another cluster, which has these

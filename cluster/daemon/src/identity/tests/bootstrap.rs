@@ -6,6 +6,8 @@
 //! exchanges by hand. A server's verdict is `Fits` if it admits the other one, `Refused` if it does
 //! not, and `Unfit` if it must exit itself. [`connect`] returns the callee's verdict first.
 
+use std::assert_matches;
+
 use labrt::Write;
 use wire::Verdict;
 
@@ -42,7 +44,7 @@ fn a_failed_bootstrap_stops_a_program_that_cannot_start_over() {
     // Server 3 learns that both other founders have left its cluster.
     connect(one, three);
     let [verdict, _] = connect(two, three);
-    assert!(matches!(verdict, Verdict::Unfit(_)), "{verdict:?}");
+    assert_matches!(verdict, Verdict::Unfit(_));
 }
 
 /// A member's pre-vote begins a recovery without changing the term.

@@ -7,6 +7,8 @@
 //! exchanges by hand. A server's verdict is `Fits` if it admits the other one, `Refused` if it does
 //! not, and `Unfit` if it must exit itself. [`connect`] returns the callee's verdict first.
 
+use std::assert_matches;
+
 use wire::{Introduction as _, Verdict};
 
 use super::fixture::{Group, ID_FREE, ID_IN_USE, both_admit, connect};
@@ -53,11 +55,11 @@ fn a_reordered_handshake_is_not_stale() {
 
     for handshake in [one.facts(2, None), earlier] {
         let verdict = two.judge(1, &handshake, ID_IN_USE);
-        assert!(matches!(verdict, Verdict::Fits { .. }), "{verdict:?}");
+        assert_matches!(verdict, Verdict::Fits { .. });
     }
 
     // A refusal counts even in a handshake that was overtaken.
-    assert!(matches!(two.judge(1, &refusing, ID_FREE), Verdict::Refused(_)));
+    assert_matches!(two.judge(1, &refusing, ID_FREE), Verdict::Refused(_));
 }
 
 /// Every write of the file fails here, because a directory has the name of the temporary file.

@@ -4,6 +4,8 @@
 //! exchanges by hand. A server's verdict is `Fits` if it admits the other one, `Refused` if it does
 //! not, and `Unfit` if it must exit itself. [`connect`] returns the callee's verdict first.
 
+use std::assert_matches;
+
 use wire::{Introduction as _, Verdict};
 
 use super::fixture::{Group, both_admit, connect};
@@ -41,7 +43,7 @@ fn a_server_stops_before_a_snapshot_replaces_its_committed_entries() {
     one.stored.lock().terms.add(1, 1, 9); // entries 1 to 9 are from term 1
     two.stored.lock().terms.add(2, 6, 5_000); // entries from 6 on are from term 2
 
-    assert!(matches!(connect(one, two), [Verdict::Fits { .. }, Verdict::Unfit(_)]));
+    assert_matches!(connect(one, two), [Verdict::Fits { .. }, Verdict::Unfit(_)]);
 
     one.finish(None);
     let problem = group.try_open(1, &one.persister).err().expect("the start must fail").to_string();

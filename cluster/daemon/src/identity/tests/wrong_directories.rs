@@ -7,6 +7,8 @@
 //! exchanges by hand. A server's verdict is `Fits` if it admits the other one, `Refused` if it does
 //! not, and `Unfit` if it must exit itself. [`connect`] returns the callee's verdict first.
 
+use std::assert_matches;
+
 use wire::{Introduction as _, Verdict};
 
 use super::fixture::{Group, ID_FREE, ID_IN_USE, both_admit, connect, peers_with_port};
@@ -30,8 +32,8 @@ fn stale_and_replaced_directories_are_refused() {
         for _ in 0..3 {
             let old = group.open(3, &disk);
             let [callee, caller] = connect(&old, group.server(1));
-            assert!(matches!(callee, Verdict::Refused(_)), "{callee:?}");
-            assert!(matches!(caller, Verdict::Unfit(_)), "{caller:?}");
+            assert_matches!(callee, Verdict::Refused(_));
+            assert_matches!(caller, Verdict::Unfit(_));
         }
 
         // The attempts have done no harm to the current directory.
@@ -57,7 +59,7 @@ fn a_copy_of_a_running_server_becomes_stale() {
 
     group.write_file(3, &copy);
     let [callee, caller] = connect(&group.open(3, &server.persister), group.server(1));
-    assert!(matches!((callee, caller), (Verdict::Refused(_), Verdict::Unfit(_))));
+    assert_matches!((callee, caller), (Verdict::Refused(_), Verdict::Unfit(_)));
 }
 
 /// A second machine claims id 3. It can call the others, but their calls go to the address of the
@@ -89,11 +91,11 @@ fn directories_of_two_clusters_refuse_each_other() {
 
     let foreign = other.server(3);
     let [callee, caller] = connect(foreign, group.server(1));
-    assert!(matches!((callee, caller), (Verdict::Refused(_), Verdict::Refused(_))));
+    assert_matches!((callee, caller), (Verdict::Refused(_), Verdict::Refused(_)));
 
     // With the second call, most of its voters have turned out to be foreign, so it must exit.
     let [callee, caller] = connect(foreign, group.server(2));
-    assert!(matches!((callee, caller), (Verdict::Refused(_), Verdict::Unfit(_))));
+    assert_matches!((callee, caller), (Verdict::Refused(_), Verdict::Unfit(_)));
 }
 
 /// The other cluster has removed its own server 1, which must not affect ours.
@@ -107,7 +109,7 @@ fn a_foreign_cluster_removes_nobody() {
 
     let before = group.read_file(1);
     let [callee, _] = connect(other.server(3), group.server(1));
-    assert!(matches!(callee, Verdict::Refused(_)), "{callee:?}");
+    assert_matches!(callee, Verdict::Refused(_));
     assert_eq!(group.read_file(1), before);
 }
 
@@ -119,9 +121,9 @@ fn a_retired_machine_does_not_count_while_its_successor_is_connected() {
         group.server(1).judge(id, &other.server(id).facts(1, None), is_connected)
     };
 
-    assert!(matches!(judge(3, ID_IN_USE), Verdict::Refused(_)));
-    assert!(matches!(judge(2, ID_FREE), Verdict::Refused(_)), "the real server 3 is connected");
-    assert!(matches!(judge(3, ID_FREE), Verdict::Unfit(_)), "now most voters are foreign");
+    assert_matches!(judge(3, ID_IN_USE), Verdict::Refused(_));
+    assert_matches!(judge(2, ID_FREE), Verdict::Refused(_), "the real server 3 is connected");
+    assert_matches!(judge(3, ID_FREE), Verdict::Unfit(_), "now most voters are foreign");
 }
 
 /// One changed digit in what a server remembers of a peer would make that peer look stale.

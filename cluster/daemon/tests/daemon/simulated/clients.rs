@@ -3,6 +3,7 @@
 //! The service keeps a sum: `cluster.add(ids, n)` adds to it through these servers and returns it.
 //! `cluster.start` waits until its servers are ready, whereas `cluster.serve` does not wait.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use daemon::Client;
@@ -143,9 +144,9 @@ fn a_query_is_rejected_by_servers_that_offer_none() {
         cluster.start(ALL);
         let client = Client::<TimedSum>::connect_to("Sum", &member_list(ALL), None).unwrap();
         let timeout = Duration::from_secs(10);
-        assert!(matches!(client.query_within(timeout, ()), Err(CallError::Rejected(_))));
+        assert_matches!(client.query_within(timeout, ()), Err(CallError::Rejected(_)));
         cluster.kill(2);
-        assert!(matches!(client.wait_within(timeout, ()), Err(CallError::Rejected(_))));
+        assert_matches!(client.wait_within(timeout, ()), Err(CallError::Rejected(_)));
     });
 }
 

@@ -343,5 +343,5 @@ fn durable_text(cluster: &Cluster, id: u8) -> String {
     let directory = cluster.directories[&id].after_power_cut();
     let files = directory.list().unwrap().into_iter().filter_map(|name| directory.read(&name));
     let bytes: Vec<u8> = files.flatten().collect();
-    String::from_utf8_lossy(&bytes).into_owned()
+    String::from_utf8_lossy_owned(bytes)
 }
