@@ -24,7 +24,7 @@ use raft::{Raft, ServerId};
 use crate::affinity::ClusterDigest;
 use crate::config::for_clients;
 use crate::membership::report::{
-    Report, ask_all_with_retry, fetch_members, keep_cluster, refuse_outdated,
+    Report, ask_all_with_retry, can_elect, fetch_members, keep_cluster, refuse_outdated,
 };
 use crate::peer::{Peer, changes};
 pub(crate) use foreign::refuse_foreign;
@@ -33,8 +33,15 @@ pub use wish::{Problem, Wish};
 /// The longest wait for a change to be committed on this server.
 const CHANGE_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// The longest search for a leader that accepts a change.
+/// The longest search for a leader that accepts a change, while the [`Leadership`] stays the same.
+///
+/// The time of an election does not count. Over the longest supported links, a round trip outlasts
+/// two of three election timeouts, so an election now and then needs dozens of attempts. Removing
+/// the leader always causes one.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The longest search including elections, because even connected servers may never get a leader.
+const SEARCH_TIMEOUT_MAX: Duration = Duration::from_mins(1);
 
 /// The pause before the servers are asked again.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -63,6 +70,18 @@ struct Survey {
     peers: Vec<Peer>,
     /// The other servers that may be the leader.
     possible_leaders: Vec<ClientEnd>,
+    leadership: Leadership,
+}
+
+/// What the servers' answers show about their leader.
+#[derive(Clone, Copy, PartialEq)]
+enum Leadership {
+    /// A server leads in this term.
+    Term(u64),
+    /// No leader has answered, but the servers are able to elect one.
+    Electing,
+    /// Too few servers are able to take part in an election, or none has answered.
+    Stalled,
 }
 
 /// The outcome of a request for a change that was not refused.
@@ -152,10 +171,11 @@ impl Cluster {
     /// Finds the members and the leader.
     fn survey(&self) -> Survey {
         let own = self.local.as_ref().map(|raft| Peer::all(&raft.members()));
-        if self.local.as_ref().is_some_and(|raft| raft.state().is_leader()) {
+        if let Some(raft) = self.local.as_ref().filter(|raft| raft.state().is_leader()) {
             return Survey {
                 peers: own.unwrap_or_default(),
                 possible_leaders: self.others.clone(),
+                leadership: Leadership::Term(raft.inspect(|node| node.term().get())),
             };
         }
         self.evaluate(self.collect_reports(), own)
@@ -165,17 +185,23 @@ impl Cluster {
     /// because a follower may have a longer one, with a change that is about to be overwritten.
     fn evaluate(&self, answers: Answers, own: Option<Vec<Peer>>) -> Survey {
         let Answers { own_cluster: reports, foreign_ids } = answers;
-        let leaders = reports.iter().filter(|(_, report)| report.leads.is_some());
-        if let Some((end, report)) = leaders.max_by_key(|(_, report)| report.leads) {
-            return Survey { peers: report.latest.clone(), possible_leaders: vec![end.clone()] };
+        let leaders = reports.iter().filter_map(|(end, report)| Some((report.leads?, end, report)));
+        if let Some((term, end, report)) = leaders.max_by_key(|(term, ..)| *term) {
+            return Survey {
+                peers: report.latest.clone(),
+                possible_leaders: vec![end.clone()],
+                leadership: Leadership::Term(term),
+            };
         }
 
         // No leader has answered, so take the newest list, and try every server of this cluster.
+        let leadership =
+            if can_elect(&reports) { Leadership::Electing } else { Leadership::Stalled };
         let lists = own.into_iter().chain(reports.into_iter().map(|(_, report)| report.latest));
         let peers = lists.max_by_key(|peers| changes(peers)).unwrap_or_default();
         let mut possible_leaders = self.others.clone();
         possible_leaders.retain(|end| end.server_id().is_none_or(|id| !foreign_ids.contains(&id)));
-        Survey { peers, possible_leaders }
+        Survey { peers, possible_leaders, leadership }
     }
 
     /// The list of one server. `None` if it does not answer.
@@ -210,12 +236,20 @@ impl Cluster {
     /// Asks the leader for a change, and waits until it is committed. Returns the new list.
     ///
     /// # Errors
-    /// [`Problem`].
+    /// [`Problem`]. It is [`Unknown`](Problem::Unknown) after about 10 s without a confirmation, or
+    /// after up to a minute if the servers are holding elections meanwhile.
     pub fn change(&self, wish: &Wish) -> Result<Vec<Peer>, Problem> {
-        let deadline = labrt::now() + SEARCH_TIMEOUT;
+        let began = labrt::now();
+        let mut deadline = began + SEARCH_TIMEOUT;
+        let mut last_leadership = Leadership::Stalled;
         let mut last_attempt = None;
         while labrt::now() < deadline {
-            let Survey { peers, possible_leaders } = self.survey();
+            let Survey { peers, possible_leaders, leadership } = self.survey();
+            if leadership == Leadership::Electing || leadership != last_leadership {
+                deadline = (labrt::now() + SEARCH_TIMEOUT).min(began + SEARCH_TIMEOUT_MAX);
+            }
+            last_leadership = leadership;
+
             if peers.is_empty() {
                 labrt::sleep(RETRY_INTERVAL);
                 continue;
@@ -273,6 +307,9 @@ fn explain_rejection(rejection: ChangeRejected, peers: &[Peer]) -> Option<Proble
         | ChangeRejected::NothingCommitted
         | ChangeRejected::InProgress
         | ChangeRejected::Busy(_) => None,
+        // The server to be removed has won an election during the call. At the next attempt, it
+        // transfers its leadership.
+        ChangeRejected::Leader => None,
         ChangeRejected::Unreachable(number) => Some(Problem::Unreachable(id_of(peers, number))),
         ChangeRejected::Behind { id: number, entries } => {
             Some(Problem::Behind { id: id_of(peers, number), entries })
@@ -285,4 +322,18 @@ fn explain_rejection(rejection: ChangeRejected, peers: &[Peer]) -> Option<Proble
 /// The id of the server with this number in Raft, or 0 if there is none.
 fn id_of(peers: &[Peer], number: ServerId) -> u32 {
     peers.iter().find(|peer| peer.number as usize == number.get()).map_or(0, |peer| peer.id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The race behind this rejection is too narrow for a test of a whole cluster to aim at.
+    #[test]
+    fn removing_a_server_that_has_just_become_the_leader_is_tried_again() {
+        assert_eq!(explain_rejection(ChangeRejected::Leader, &[]), None);
+
+        let permanent = ChangeRejected::Fixed;
+        assert_eq!(explain_rejection(permanent, &[]), Some(Problem::Rejected(permanent)));
+    }
 }

@@ -4,14 +4,21 @@
 //! The service keeps a sum: `cluster.add(ids, n)` adds to it through these servers and returns it.
 //! `cluster.start` waits until its servers are ready.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use daemon::{Client, Exit};
 
 use super::fixture::{
-    ALL, Cluster, EXIT_FAILED, PLAIN, SERVER_PORT, connect, ip, member_list, next_server, simulate,
-    try_add,
+    ALL, Cluster, EXIT_FAILED, PLAIN, SERVER_PORT, assert_failed, connect, ip, member_list,
+    next_server, simulate, try_add,
 };
+
+/// The longest delay that is supported.
+const LONGEST_LINKS: Range<Duration> = Duration::from_millis(250)..Duration::from_millis(251);
+
+/// With this delay, servers stay connected, but every election times out before its votes arrive.
+const TOO_LONG_LINKS: Range<Duration> = Duration::from_millis(350)..Duration::from_millis(351);
 
 /// Server 4 was started with `--cluster` instead of `--join`.
 #[test]
@@ -54,12 +61,72 @@ fn a_server_with_another_id_is_not_added() {
 #[test]
 fn commands_work_over_the_longest_and_slowest_links() {
     simulate(PLAIN, |cluster| {
-        cluster.net.set_delay(Duration::from_millis(250)..Duration::from_millis(251));
+        cluster.net.set_delay(LONGEST_LINKS);
         cluster.net.set_bandwidth(Some(1_000_000));
         cluster.start(ALL);
         assert_eq!(cluster.add(ALL, 1), 1);
         cluster.run("snapshot", &[1], "");
         cluster.replace(3, 4, &[1, 2]);
+    });
+}
+
+/// Over the longest links, an election takes more than 10 s once in a few hundred runs, and the
+/// command used to give up. Here, longer links prolong the election until they recover.
+#[test]
+fn removing_the_leader_waits_for_a_long_election() {
+    const ELECTION_TIME: Duration = Duration::from_secs(25);
+
+    simulate(PLAIN, |cluster| {
+        cluster.start(ALL);
+        let leader = cluster.leader();
+        cluster.net.set_delay(TOO_LONG_LINKS);
+        let net = cluster.net.clone();
+        labrt::later(ELECTION_TIME, move || net.set_delay(LONGEST_LINKS));
+
+        let began = labrt::now();
+        let members = cluster.run("member", ALL, &format!("remove {leader}"));
+        assert!(began.elapsed() > ELECTION_TIME, "the election was not prolonged");
+        assert_eq!(members.lines().count(), 2);
+        assert!(!members.contains(&member_list(&[leader])), "{members}");
+    });
+}
+
+/// Checks that removing server `id` fails for lack of a leader, after this many `seconds`.
+#[track_caller]
+fn assert_gives_up(cluster: &Cluster, id: u8, seconds: Range<u64>) {
+    let began = labrt::now();
+    let exit = cluster.try_run("member", ALL, &format!("remove {id}"));
+    assert_failed(&exit, EXIT_FAILED, "no leader has confirmed the change");
+    assert!(seconds.contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
+}
+
+/// The command also needs a few round trips to connect, and to finish its last attempt.
+#[test]
+fn a_change_waits_for_an_endless_election_for_a_minute() {
+    simulate(PLAIN, |cluster| {
+        cluster.start(ALL);
+        let leader = cluster.leader();
+        cluster.net.set_delay(TOO_LONG_LINKS);
+        assert_gives_up(cluster, leader, 60..70);
+    });
+}
+
+#[test]
+fn a_change_does_not_wait_for_an_election_that_is_impossible() {
+    simulate(PLAIN, |cluster| {
+        cluster.start(ALL);
+        cluster.add(ALL, 1);
+
+        // Most servers are down.
+        cluster.lose_disk(2);
+        cluster.lose_disk(3);
+        labrt::sleep(Duration::from_secs(3));
+        assert_gives_up(cluster, 3, 10..15);
+
+        // They run again, but without their data.
+        cluster.serve_all(&[2, 3], &format!("--cluster {}", member_list(ALL)));
+        labrt::sleep(Duration::from_secs(3));
+        assert_gives_up(cluster, 3, 10..15);
     });
 }
 
