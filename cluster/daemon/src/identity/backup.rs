@@ -48,8 +48,8 @@ impl Backup<'_> {
             }
             Backup::Changed(from, replay) => {
                 let LoadedBackup { disk, roster, digest } = load_backup(from)?;
-                // Invert the digest, so that it differs from that of a build which restores the same
-                // backup without changing the state.
+                // Invert the digest, so that it differs from that of a build which restores the
+                // same backup without changing the state.
                 (Content::State(replay(disk)?, Origin::Backup(!digest)), roster)
             }
         })
