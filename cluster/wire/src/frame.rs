@@ -52,7 +52,7 @@ pub(crate) enum Kind {
     Ack = 8,
     /// The sender is alive.
     Ping = 9,
-    /// A reply with [`labrpc::Refusal::NotLeader`]. Sent only if the hello has allowed it.
+    /// A reply with [`labrpc::Refusal::NotLeader`].
     NotLeader = 10,
     /// The same with [`labrpc::Refusal::Busy`].
     Busy = 11,
@@ -263,6 +263,8 @@ impl<R: Read> FrameReader<R> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use rand::{Rng, RngExt, SeedableRng};
     use rand_xoshiro::Xoshiro256PlusPlus;
 
@@ -284,7 +286,7 @@ mod tests {
         assert_eq!(reader.next().unwrap(), frame(Kind::Request, true, 7, &vec![3; CHUNK_BYTES]));
         assert_eq!(reader.next().unwrap(), frame(Kind::Ping, false, 0, &[]));
         assert_eq!(reader.next().unwrap(), frame(Kind::Reply, false, u64::MAX, b"done"));
-        assert!(matches!(reader.next(), Err(FrameError::Io(_))), "the end");
+        assert_matches!(reader.next(), Err(FrameError::Io(_)), "the end");
     }
 
     /// A frame with one flipped bit is never taken for another frame.

@@ -19,7 +19,7 @@ use wire::tls::server_name;
 
 use crate::certs;
 use crate::config::{Config, Members, Settings, addresses_for_servers, for_servers};
-use crate::identity;
+use crate::identity::{self, UsedCluster};
 use crate::membership::report;
 use search::Search;
 
@@ -64,14 +64,6 @@ pub(crate) fn find_members(
     Ok(())
 }
 
-/// A running cluster that may have executed requests.
-pub(crate) struct UsedCluster {
-    /// The id of a member that is running.
-    pub(crate) server: u32,
-    /// The digest of the initial state, if the cluster began with `init`.
-    pub(crate) initial_state: Option<u64>,
-}
-
 /// Asks the other servers in `config` whether they belong to such a cluster.
 pub(crate) fn find_used_cluster(config: &Config) -> anyhow::Result<Option<UsedCluster>> {
     let mut others = addresses_for_servers(&config.members);
@@ -87,8 +79,8 @@ pub(crate) fn find_used_cluster(config: &Config) -> anyhow::Result<Option<UsedCl
 }
 
 fn used_cluster_at(end: &ClientEnd) -> Option<UsedCluster> {
-    let report =
-        report::connect_and_ask(end).filter(|report| !report.is_new && !report.is_unused)?;
+    let report = report::connect_and_ask(end)
+        .filter(|report| !report.is_new && report.is_unused != Some(true))?;
     Some(UsedCluster { server: end.server_id()?, initial_state: report.initial_state })
 }
 

@@ -10,11 +10,11 @@ use clap::Subcommand;
 
 use crate::config::{Members, for_clients, for_servers};
 use crate::membership::changes::{Cluster, Problem, RETRY_INTERVAL, Wish};
-use crate::membership::peer::{Peer, Role, present};
 use crate::membership::report::ANSWER_TIMEOUT;
+use crate::peer::{Peer, Role, present};
 
 /// The longest wait for a new server to start and to receive the log.
-const START_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+const START_TIMEOUT: Duration = Duration::from_mins(15);
 
 /// The pause before a change is requested again, after the leader has refused it for now.
 const REFUSAL_PAUSE: Duration = RETRY_INTERVAL.saturating_mul(2);
@@ -123,8 +123,7 @@ struct Connection {
 /// Asks the servers in `options` for the members, and connects to those too.
 fn connect_to_all(mut options: wire::Options) -> anyhow::Result<Connection> {
     let asked = Cluster::at(options.clone())?;
-    let peers = asked.list();
-    ensure!(!peers.is_empty(), "no server lists its members: {}", asked.problem());
+    let peers = asked.first_list()?;
     add_members(&mut options, &peers);
     Ok(Connection { cluster: asked.reconnect(options.clone())?, options, peers })
 }

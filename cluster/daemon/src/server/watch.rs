@@ -9,14 +9,14 @@ use raft::{Raft, Term};
 use rsm::{Rsm, StateMachine};
 
 use crate::config::Config;
-use crate::membership::group::Group;
 use crate::process::Process;
+use crate::server::group::Group;
 use crate::server::own_address::OwnAddress;
 
 /// The interval at which a server checks its own state.
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+const DAY: Duration = Duration::from_hours(24);
 
 /// The log warns once a day if the server's certificate expires within this many days.
 const CERTIFICATE_WARNING_DAYS: u32 = 30;

@@ -22,11 +22,11 @@ use log::warn;
 
 use super::{Addresses, Join};
 use crate::advice::{Advice, IF_NEW};
-use crate::client::affinity::ClusterDigest;
+use crate::affinity::ClusterDigest;
 use crate::config::{CLUSTER_REQUIRED, addresses_for_servers};
 use crate::identity::{self, DirectoryState, Removed};
-use crate::membership::peer::{Peer, changes, present};
 use crate::membership::report::{self, Report};
+use crate::peer::{Peer, changes, present};
 
 /// The pause before the other servers are asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -283,6 +283,7 @@ impl Search<'_> {
             wire::Endpoint::for_operator(wire::Options { members, ..self.options.clone() })?;
         let mut reports = report::ask_all_with_retry(&endpoint.ends());
         report::keep_cluster(&mut reports, cluster_id);
+        report::refuse_outdated(&reports)?;
 
         let reports = reports.into_iter().map(|(_, report)| report);
         Ok(reports.max_by_key(|report| {
