@@ -23,7 +23,7 @@ pub(crate) use listing::remove_repetitions;
 pub use profiles::{OPTIMISED, QUICK, profile_for};
 pub(crate) use profiles::{are_interchangeable, profile_to_repeat};
 pub(crate) use project::{at_root, packages, root};
-pub use project::{cargo, crates, mark_versions, workspace};
+pub use project::{cargo, crates, workspace};
 pub use selection::Selection;
 
 /// What the tests are built for.

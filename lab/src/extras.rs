@@ -3,7 +3,7 @@
 //!
 //! A *handout* is the learner's copy of the labs. The *gallery* is a collection of known bugs that
 //! can be *planted* in the code, to check that the tests catch them. Most of these commands only
-//! forward their options to the program `staff`.
+//! forward their options to the grader, `staff`, or to our tools in `xtask`.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -47,11 +47,11 @@ pub enum Command {
 
 pub fn execute(command: Command) -> Result<ExitCode> {
     match command {
-        Command::Gallery(options) => run_staff("gallery", options),
-        Command::CheckMarks(options) => run_staff("check-marks", options),
-        Command::Bench(options) => run_staff("bench", with_part("--lab", options)),
-        Command::Handout(options) => run_staff("handout", with_part("--labs", options)),
-        Command::Grade(options) => run_staff("grade", options),
+        Command::Gallery(options) => run_xtask("gallery", options),
+        Command::CheckMarks(options) => run_xtask("check-marks", options),
+        Command::Bench(options) => run_xtask("bench", with_part("--lab", options)),
+        Command::Handout(options) => run_xtask("handout", with_part("--labs", options)),
+        Command::Grade(options) => programs::run("staff", &["grade"], options),
         Command::NewService { name, from, timed } => {
             service::new_service(&name, from.as_deref(), timed).map(|()| ExitCode::SUCCESS)
         }
@@ -63,11 +63,11 @@ pub fn execute(command: Command) -> Result<ExitCode> {
     }
 }
 
-fn run_staff(subcommand: &str, options: programs::Options) -> Result<ExitCode> {
-    programs::run("staff", &[subcommand], options)
+fn run_xtask(subcommand: &str, options: programs::Options) -> Result<ExitCode> {
+    programs::run("xtask", &[subcommand], options)
 }
 
-/// Puts `option` before a leading part, as in `lab bench 4c`, because `staff` needs that.
+/// Puts `option` before a leading part, as in `lab bench 4c`, because `xtask` needs that.
 fn with_part(option: &str, mut given: programs::Options) -> programs::Options {
     let first = given.options.first().map(|first| first.to_string_lossy());
     if first.is_some_and(|first| !first.starts_with('-') && !first.contains('=')) {
@@ -88,7 +88,7 @@ pub struct Planted {
 pub fn play_with_bug(bug: &str, choice: &TestChoice, port: u16) -> Result<ExitCode> {
     choice.warn_unused_because(&[], "the bug decides which test runs");
     let options = ["--bug", bug, "--play", &port.to_string()].map(Into::into).to_vec();
-    run_staff("gallery", programs::Options { options })
+    run_xtask("gallery", programs::Options { options })
 }
 
 // The first step of `lab hunt`, which needs the gallery. Not a doc comment: clap would show that.
@@ -108,7 +108,7 @@ impl Canary {
         }
 
         let arguments = ["canary", "--jobs", &jobs.to_string()].map(Into::into);
-        match programs::run_to_end("staff", arguments)? {
+        match programs::run_to_end("xtask", arguments)? {
             // There is no exit code after Ctrl-C, which also reaches the hunt and stops it.
             Some(0) | None => Ok(()),
             Some(_) => bail!("the check with a planted bug failed; skip it with --canary no"),

@@ -39,15 +39,16 @@ pub fn run_to_end(
 
 /// The command that starts `program`: through cargo if its sources are here, or else directly.
 pub(crate) fn command_for(program: &str) -> Result<Command> {
-    let manifest = match program {
-        "staff" => "grading/staff/Cargo.toml".to_owned(),
-        // For example, `lab-explore` is in `lab/explore`.
-        _ => format!("lab/{}/Cargo.toml", program.trim_start_matches("lab-")),
+    let folder = match program {
+        "staff" => "grading/staff",
+        "xtask" => "maintenance/xtask",
+        "lab-explore" => "lab/explore",
+        _ => unreachable!("{program} is no program of ours"),
     };
     let installed =
         env::current_exe()?.with_file_name(format!("{program}{}", env::consts::EXE_SUFFIX));
 
-    if workspace().is_ok_and(|root| root.join(manifest).is_file()) {
+    if workspace().is_ok_and(|root| root.join(folder).join("Cargo.toml").is_file()) {
         let mut cargo = cargo();
         cargo.args(["run", "--package", program, "--"]);
         Ok(cargo)

@@ -15,8 +15,8 @@ use std::process::Command;
 use anyhow::{Context as _, Result};
 use handout::edits::Edit;
 use handout::plant::{locate, plant};
-use handout::{File, IsolatedBuild};
-use lab::binaries::{Built, Selection, Test, absolute, mark_versions};
+use handout::{File, Files, WorkspaceCopy};
+use lab::binaries::{Built, Selection, Test, absolute};
 
 use crate::diff;
 use crate::list::Experiment;
@@ -62,9 +62,6 @@ const HOOKS: [(&str, &str); 2] = [
     ("hooks/machine.rs", "kvraft/src/versioned/machine.rs"),
 ];
 
-/// The files of a workspace in memory, by their relative paths.
-type Files = BTreeMap<PathBuf, File>;
-
 /// The texts of Rust files by their relative paths, which is the form that [`plant`] works on.
 type Texts = BTreeMap<String, String>;
 
@@ -95,19 +92,16 @@ impl Workspace {
             None => root.join("target"),
         };
         let folder = target.join("experiments");
-        let copy = folder.join("workspace");
+        let copy = WorkspaceCopy {
+            folder: folder.join("workspace"),
+            target,
+            ..WorkspaceCopy::new(root, "experiments")
+        };
 
         let original = handout::solutions::in_handout(root)?;
         let mut files = plant_experiments(&original, all, wanted)?;
         add_scenes(root, &mut files)?;
-        handout::write_tree(&files, &copy)?;
-
-        // The copy shares our target folder, in which its dependencies are compiled already. Its
-        // packages need versions of their own, or cargo would confuse them with the originals.
-        mark_versions(&copy, "experiments")?;
-
-        let build = IsolatedBuild { root, copy: &copy, target: &target };
-        let command = build_command(build, &files, packages)?;
+        let command = build_command(&copy, files, packages)?;
 
         let switches = all.iter().map(|experiment| experiment.name.clone()).collect();
         let built = Built::by(command)?;
@@ -140,20 +134,24 @@ impl Workspace {
     }
 }
 
-/// The command that builds the scenes and the lab tests of `packages`, in a workspace of `files`.
+/// Writes `files` to the copy. Returns the command that builds the scenes and the lab tests of
+/// `packages` there.
 fn build_command(
-    build: IsolatedBuild,
-    files: &Files,
+    copy: &WorkspaceCopy,
+    files: Files,
     packages: &BTreeSet<String>,
 ) -> Result<Command> {
-    let mut command = build.cargo("test")?;
+    let manifests = files.iter().filter(|(path, _)| path.ends_with("Cargo.toml"));
+    let all_packages: Vec<String> =
+        manifests.filter_map(|(_, file)| handout::package_name(file.text())).collect();
+
+    let mut command = copy.cargo(files, "test")?;
     command.args(["--no-run", "--test", "lab"]);
     command.arg("--message-format=json-render-diagnostics");
     for package in packages.iter().map(String::as_str).chain([SCENES]) {
         command.args(["--package", package]);
     }
-    let manifests = files.iter().filter(|(path, _)| path.ends_with("Cargo.toml"));
-    for package in manifests.filter_map(|(_, file)| handout::package_name(file.text())) {
+    for package in all_packages {
         for setting in PROFILE_SETTINGS {
             command.arg(format!("--config=profile.test.package.{package}.{setting}"));
         }

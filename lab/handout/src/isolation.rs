@@ -43,13 +43,13 @@ pub(crate) type Environment = BTreeMap<String, OsString>;
 
 /// A generated copy of the workspace, and where it is built. All paths are absolute.
 #[derive(Clone, Copy)]
-pub struct IsolatedBuild<'a> {
+pub(crate) struct IsolatedBuild<'a> {
     /// The checkout from which the copy was made.
-    pub root: &'a Path,
+    pub(crate) root: &'a Path,
     /// The folder to which the copy has been written.
-    pub copy: &'a Path,
+    pub(crate) copy: &'a Path,
     /// Cargo's target directory. Everything that the build writes stays below it.
-    pub target: &'a Path,
+    pub(crate) target: &'a Path,
 }
 
 impl IsolatedBuild<'_> {
@@ -58,7 +58,7 @@ impl IsolatedBuild<'_> {
     /// # Errors
     /// If one of cargo's configuration files is malformed, or is `/.cargo/config.toml` and has a
     /// setting that would have to be hidden.
-    pub fn cargo(&self, subcommand: &str) -> Result<Command> {
+    pub(crate) fn cargo(&self, subcommand: &str) -> Result<Command> {
         let top = self.copy.ancestors().last().unwrap_or(self.copy);
         self.cargo_in(top, &environment(), subcommand)
     }

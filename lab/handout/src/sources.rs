@@ -7,7 +7,9 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 
+use crate::plan::File;
 use crate::repository::git;
+use crate::tree::Files;
 
 /// Cargo's settings, to which `make dist` adds the place of the vendored crates.
 const CARGO_CONFIG: &str = ".cargo/config.toml";
@@ -35,6 +37,16 @@ pub fn tracked(root: &Path) -> Result<Vec<String>> {
         None => walk(root, "", Vec::new(), &mut names)?,
     }
     Ok(names.into_iter().filter(|name| root.join(name).is_file()).collect())
+}
+
+/// The [`tracked`] files with their contents, for a copy of the workspace in another folder.
+pub fn tracked_files(root: &Path) -> Result<Files> {
+    let mut files = Files::new();
+    for name in tracked(root)? {
+        let bytes = read_source(root, &name)?;
+        files.insert(name.clone().into(), File { source: name.into(), bytes });
+    }
+    Ok(files)
 }
 
 /// The content of a source file, for a copy of the workspace in another folder. Its lines end in

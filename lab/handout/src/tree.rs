@@ -9,6 +9,9 @@ use walkdir::WalkDir;
 
 use crate::plan::File;
 
+/// The files of a workspace in memory, by their relative paths.
+pub type Files = BTreeMap<PathBuf, File>;
+
 /// Writes files. Those with the same content are not touched, so that cargo does not build them
 /// again.
 pub fn write(
@@ -29,16 +32,12 @@ pub fn write(
 }
 
 /// Writes the files of a handout to a folder, and removes all others.
-pub fn write_tree(files: &BTreeMap<PathBuf, File>, tree: &Path) -> Result<()> {
+pub fn write_tree(files: &Files, tree: &Path) -> Result<()> {
     write_tree_except(files, tree, None)
 }
 
 /// Like [`write_tree`], but does not touch the folder `kept`, which lies inside `tree`.
-pub(crate) fn write_tree_except(
-    files: &BTreeMap<PathBuf, File>,
-    tree: &Path,
-    kept: Option<&Path>,
-) -> Result<()> {
+pub(crate) fn write_tree_except(files: &Files, tree: &Path, kept: Option<&Path>) -> Result<()> {
     fs::create_dir_all(tree)?;
     let walk = WalkDir::new(tree).into_iter();
     for entry in walk.filter_entry(|entry| Some(entry.path()) != kept) {

@@ -115,32 +115,6 @@ pub(crate) fn at_root(command: &mut Command) -> &mut Command {
     command
 }
 
-/// Adds `+mark` to the version of the packages in a copy of the workspace.
-///
-/// This is needed if the copy is built in the original's target directory. Cargo identifies
-/// packages by version and not by directory, so with equal versions it would mistake the copy's
-/// build for the original's and skip changed files.
-pub fn mark_versions(folder: &Path, mark: &str) -> Result<()> {
-    let path = folder.join("Cargo.toml");
-    let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-    let marked = with_marked_version(&text.replace("\r\n", "\n"), mark)
-        .with_context(|| format!("{}: [workspace.package] sets no version", path.display()))?;
-    std::fs::write(&path, marked).with_context(|| path.display().to_string())
-}
-
-/// The manifest with `+mark` after the version in `[workspace.package]`, if there is one.
-fn with_marked_version(manifest: &str, mark: &str) -> Option<String> {
-    let section = &manifest[manifest.find("[workspace.package]\n")?..];
-    let (before_key, value) = section.split_once("\nversion = \"")?;
-    if before_key.contains("\n[") {
-        return None; // this version belongs to a later section
-    }
-
-    let from_closing_quote = &value[value.find('"')?..];
-    let through_version = manifest.strip_suffix(from_closing_quote)?;
-    Some(format!("{through_version}+{mark}{from_closing_quote}"))
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs;
@@ -159,28 +133,6 @@ mod tests {
     }
 
     #[test]
-    fn a_marked_copy_in_the_same_target_folder_hides_no_change() {
-        let temporary = tempfile::tempdir().unwrap();
-        let folder = temporary.path();
-        let (target, copy) = (folder.join("target"), folder.join("target/copy"));
-        write_workspace(folder);
-        let builds = |folder: &Path| {
-            let mut command = cargo();
-            command.args(["build", "--quiet", "--offline"]).env("CARGO_TARGET_DIR", &target);
-            command.current_dir(folder).output().unwrap().status.success()
-        };
-        assert!(builds(folder));
-
-        write_workspace(&copy);
-        mark_versions(&copy, "copy").unwrap();
-        assert!(builds(&copy));
-
-        // Break the original, which must not pass for the copy that was just built.
-        fs::write(folder.join("one/src/lib.rs"), "this is no code").unwrap();
-        assert!(!builds(folder), "cargo did not notice the change");
-    }
-
-    #[test]
     fn the_root_is_the_nearest_handout_or_checkout_or_else_the_package() {
         let temporary = tempfile::tempdir().unwrap();
         let checkout = temporary.path();
@@ -196,15 +148,5 @@ mod tests {
         assert_eq!(root_from(&checkout.join("one/src")), checkout);
         assert_eq!(root_from(&handout.join("one/src")), handout);
         assert_eq!(root_from(&service.join("one/src")), service.join("one"));
-    }
-
-    #[test]
-    fn a_manifest_without_a_version_is_not_marked() {
-        let marked = |text: &str| with_marked_version(text, "x");
-        assert_eq!(marked("[workspace.package]\nedition = \"2024\"\n\n[a]\nversion = \"1\""), None);
-        assert_eq!(marked("version = \"1\""), None);
-        let front = "[workspace.package]\nrust-version = \"1.100\"\n";
-        let text = format!("{front}version = \"1.2.3\"\n");
-        assert_eq!(marked(&text).unwrap(), format!("{front}version = \"1.2.3+x\"\n"));
     }
 }

@@ -1,4 +1,4 @@
-//! Start-up and option parsing, shared by the commands of `lab` and `staff`.
+//! Start-up and option parsing, shared by the commands of `lab`, `staff` and `xtask`.
 //!
 //! A program's `main` calls [`run`], which parses the command line with clap and turns the result
 //! into an exit code. Users may come through make, so messages name an option with [`typed`].

@@ -1,4 +1,4 @@
-//! The playground's test in a build with a bug from the gallery. Only the program `staff` can make
+//! The playground's test in a build with a bug from the gallery. Only the program `xtask` can make
 //! such a build, so `lab replay` asks it for one when a saved schedule names a bug.
 
 use std::process::Stdio;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::binaries::Test;
 use crate::programs;
 
-/// What `staff gallery --bug NAME --build-for-play` prints, as JSON.
+/// What `xtask gallery --bug NAME --build-for-play` prints, as JSON.
 #[derive(Serialize, Deserialize)]
 pub struct PlantedTest {
     pub test: Test,
@@ -20,17 +20,17 @@ pub struct PlantedTest {
 impl PlantedTest {
     /// Builds the test with the bug of this name.
     pub(crate) fn build(bug: &str) -> Result<PlantedTest> {
-        let printed = ask_staff(bug)
+        let printed = ask_xtask(bug)
             .with_context(|| format!("cannot plant the bug {bug}, which the schedule names"))?;
-        serde_json::from_slice(&printed).context("`staff` and `lab` are of different releases")
+        serde_json::from_slice(&printed).context("`xtask` and `lab` are of different releases")
     }
 }
 
-/// Has `staff` build the test, and returns its standard output.
-fn ask_staff(bug: &str) -> Result<Vec<u8>> {
-    let mut staff = programs::command_for("staff")?;
-    staff.args(["gallery", &format!("--bug={bug}"), "--build-for-play"]).stderr(Stdio::inherit());
-    let output = staff.output().context("cannot start staff")?;
-    ensure!(output.status.success(), "staff has failed");
+/// Has `xtask` build the test, and returns its standard output.
+fn ask_xtask(bug: &str) -> Result<Vec<u8>> {
+    let mut xtask = programs::command_for("xtask")?;
+    xtask.args(["gallery", &format!("--bug={bug}"), "--build-for-play"]).stderr(Stdio::inherit());
+    let output = xtask.output().context("cannot start xtask")?;
+    ensure!(output.status.success(), "xtask has failed");
     Ok(output.stdout)
 }

@@ -8,16 +8,19 @@
 //! students write all of Raft themselves.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use anyhow::{Result, bail};
 use handout::Track;
-use lab::binaries::{Test, workspace};
+use handout::bugs::{Bug, Kind};
+use handout::gallery::{Raft, all_bugs, black_box};
+use handout::plant::VARIABLE;
+use lab::binaries::{OPTIMISED, Selection, Test, workspace};
 use lab::parts::PARTS;
 
 use super::Grader;
 use super::output::report::Report;
 use super::scoring::grade_file::GradeFile;
-use crate::gallery::{Bug, Kind, Planted, Raft, VARIABLE, all_bugs, black_box, plant};
 
 impl Grader {
     /// Grades the bugs whose names contain `name`: those of `[bugs]` if there are some, or else all
@@ -31,10 +34,14 @@ impl Grader {
         let mut graded = 0;
         let mut as_expected = 0;
         for raft in [Raft::Own, Raft::Course] {
-            let wanted = |bug: &Bug| bug.id.contains(name) && is_graded(bug, &self.grade_file);
-            let Some(planted) = plant(&root, raft, &wanted)? else { continue };
-            let Planted { bugs, chosen, mut tests } = planted;
-            assign_parts(&mut tests);
+            let bugs = raft.bugs(&root)?;
+            let is_wanted = |bug: &Bug| bug.id.contains(name) && is_graded(bug, &self.grade_file);
+            let chosen: Vec<usize> =
+                (0..bugs.len()).filter(|&number| is_wanted(&bugs[number])).collect();
+            if chosen.is_empty() {
+                continue;
+            }
+            let tests = build_tests(&root, raft, &bugs, &chosen)?;
 
             for number in chosen {
                 let bug = &bugs[number];
@@ -92,12 +99,21 @@ fn check_listed_bugs_exist(grade_file: &GradeFile, gallery: &[Bug]) -> Result<()
     Ok(())
 }
 
-/// Derives each test's part of the labs from its name, because the grade file selects by part.
-fn assign_parts(tests: &mut [Test]) {
-    for test in tests {
+/// Plants all `bugs`, and builds the lab tests of the packages that the `chosen` ones affect.
+fn build_tests(root: &Path, raft: Raft, bugs: &[Bug], chosen: &[usize]) -> Result<Vec<Test>> {
+    let packages: BTreeSet<&String> =
+        chosen.iter().flat_map(|&number| &bugs[number].tests).collect();
+    let selection = Selection::Packages(packages.into_iter().cloned().collect());
+    let built = selection.build_labs_with(OPTIMISED, raft.cargo_test(root, bugs)?)?;
+    let for_sweep = true;
+    let mut tests = selection.tests(&built.binaries, None, for_sweep)?;
+
+    // The grade file selects tests by their part, which a selection of packages does not set.
+    for test in &mut tests {
         let part = PARTS.iter().find(|part| test.name().contains(&part.filter));
         test.part = part.map_or("-", |part| &part.name).to_owned();
     }
+    Ok(tests)
 }
 
 /// Whether the grade file lists a bug or, if it lists none, grades a part that the bug breaks.

@@ -1,4 +1,4 @@
-//! Tests that run the staff's commands, above all `lab grade`, as real processes.
+//! Tests that run `lab grade` as a real process.
 //!
 //! `course` and `repository` are their fixtures. This program also plays a dishonest submission:
 //! the module `grade` has the grader run the tests in `cheats`.

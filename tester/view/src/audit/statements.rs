@@ -1,7 +1,7 @@
 //! What the report of a failed run says, together with what its servers have really done.
 //!
 //! The *gallery* is the tool that plants known bugs and runs the tests on them. It compares the two
-//! to find false statements in reports (`grading/staff/src/gallery/claims.rs`).
+//! to find false statements in reports (`maintenance/xtask/src/gallery/claims.rs`).
 //!
 //! ```text
 //! sentence     at 1.48 s: "S2 becomes leader of T3; its log ends with entry 1 of T1"

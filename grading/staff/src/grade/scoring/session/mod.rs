@@ -150,20 +150,6 @@ pub fn run(
     Ok(output)
 }
 
-/// Executes one run of our own code with these environment variables, as the grader would, but
-/// without a sandbox.
-pub fn run_as_graded(
-    test: &Test,
-    seed: u64,
-    variables: Vec<(&'static str, String)>,
-) -> Result<Graded> {
-    let mut sandbox = Sandbox::unused();
-    sandbox.variables = variables;
-    let spec = RunSpec { seed, public: true, twice: false };
-    let mut output = run(test, &[spec], &sandbox, &Limits::default(), &AtomicU32::new(0))?;
-    Ok(output.runs.remove(0))
-}
-
 /// Executes runs until one fails or the process has used its CPU time, and then ends the process.
 /// Returns at least one result, so the caller always makes progress.
 fn run_in_process(mut process: Process, test: &Test, specs: &[RunSpec]) -> SessionOutput {

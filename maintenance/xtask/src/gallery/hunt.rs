@@ -172,7 +172,7 @@ impl Listener for Search {
         self.cpu_s += run.cpu_s;
 
         if self.caught.is_none()
-            && let Some(Failure { kind, what, hints }) = run.failure
+            && let Some(Failure { kind, what, hints, .. }) = run.failure
         {
             let mut caught =
                 Caught { seed, test: test.name().to_owned(), kind, first_line: what, hints };

@@ -11,7 +11,7 @@ mod tests;
 
 use std::fmt;
 
-use super::bugs::{Bug, Kind};
+use super::{Bug, Kind};
 
 pub use score_file::{caught_by, merge_results, regressions};
 pub use summary::{describe_totals, with_summary};

@@ -152,7 +152,7 @@ fn component(file: &str) -> &'static str {
         ("controller", &["/controller", "/rebalance"]),
         ("clerk", &["/clerk", "/group_clerk", "/client"]),
         // These parts of our rsm do the work of a service's table of duplicates and its handlers.
-        ("server", &["/sessions/", "/serve.rs"]),
+        ("server", &["/sessions", "/serve.rs"]),
         ("rsm", &["/rsm/"]),
         ("lock", &["/lock"]),
         ("worker", &["/worker"]),
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn an_audit_that_recognises_no_claim_fails() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let root = handout::root().unwrap();
         let passes = |claims| summarise(&root, &[Report { claims, ..Report::default() }]).unwrap();
         assert!(passes(1));
         assert!(!passes(0));

@@ -25,7 +25,8 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
-use handout::edits::{self, Edit, Entry};
+
+use crate::edits::{self, Edit, Entry};
 
 const PROPERTIES: [&str; 7] =
     ["believed", "breaks", "harm", "caught by", "tests", "part", "seen in"];
@@ -146,7 +147,7 @@ fn bug_from_entry(entry: Entry) -> Result<Bug> {
     if !bug.is_complete() {
         bail!(
             "{} lacks an edit or a required property: see the top of \
-             grading/staff/src/gallery/bugs.rs",
+             lab/handout/src/bugs.rs",
             bug.id
         );
     }

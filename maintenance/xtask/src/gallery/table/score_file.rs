@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 
 use super::{BugResult, CauseNamed, Verdict};
-use crate::gallery::bugs::{Bug, Kind};
+use crate::gallery::{Bug, Kind};
 
 /// The first line of score.tsv.
 const COLUMNS: &str = "bugs of\tname\tresult\ttest\tfirst line names rule or cause\tbroken rule";

@@ -69,7 +69,7 @@ impl Step {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gallery::bugs;
+    use handout::bugs;
 
     #[test]
     fn a_suspect_is_innocent_unless_the_bug_is_in_its_part() {

@@ -110,7 +110,7 @@ fn can_print(word: &str, part: &str) -> bool {
 
 #[test]
 fn every_phrase_of_the_audit_is_still_written() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let root = handout::root().unwrap();
     let literals = SOURCES.iter().flat_map(|folder| literals_below(&root.join(folder)));
     let literals: Vec<Vec<String>> = literals.map(|literal| words_of(&literal)).collect();
 

@@ -34,12 +34,15 @@ pub struct Run {
     pub failure: Option<Failure>,
 }
 
+#[derive(Default)]
 pub struct Failure {
     /// For example `time limit`.
     pub kind: String,
     /// The first line of the report.
     pub what: String,
     pub hints: Vec<String>,
+    /// Whether it counts as a violation of safety.
+    pub broke_safety: bool,
 }
 
 impl Run {
@@ -52,7 +55,8 @@ impl Run {
         }
 
         let kind = run.kind.unwrap_or(run.verdict);
-        let failure = Failure { kind, what: run.what.unwrap_or_default(), hints: run.hints };
+        let what = run.what.unwrap_or_default();
+        let failure = Failure { kind, what, hints: run.hints, broke_safety: run.broke_safety };
         Run { cpu_s, switches, failure: Some(failure) }
     }
 }

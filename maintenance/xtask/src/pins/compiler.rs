@@ -4,10 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use handout::IsolatedBuild;
-use lab::binaries::mark_versions;
-
-use super::Files;
+use handout::{Files, WorkspaceCopy};
 
 /// An error of the compiler. Lines and columns count from 1.
 #[derive(PartialEq, Eq, Debug)]
@@ -57,12 +54,7 @@ pub fn type_check(
     files: &Files,
     packages: &BTreeSet<String>,
 ) -> Result<Vec<CompileError>> {
-    let target = root.join("target");
-    let tree = target.join(name);
-    handout::write_tree(files, &tree)?;
-    mark_versions(&tree, name)?;
-
-    let mut command = IsolatedBuild { root, copy: &tree, target: &target }.cargo("check")?;
+    let mut command = WorkspaceCopy::new(root, name).cargo(files.clone(), "check")?;
     command.args(["--quiet", "--keep-going", "--color=never", "--message-format=short"]);
     command.args(packages.iter().flat_map(|package| ["--package", package]));
     let checked = command.output().context("cannot start cargo")?;

@@ -4,18 +4,18 @@
 //! The copy has all mutants at once, each behind a run-time *switch*, so it is built only once.
 //! The tables here say which files are mutated, and which tests apply to them.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
+use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use handout::IsolatedBuild;
-use lab::binaries::{Built, QUICK, Selection, Test, mark_versions};
+use handout::{Files, WorkspaceCopy};
+use lab::binaries::{Built, QUICK, Selection, Test};
 
 use super::generate::{self, Mutant, UNSKIPPABLE};
 use super::switch;
 
 /// The file with the table [`UNSKIPPABLE`], for messages.
-pub const GENERATOR: &str = "grading/staff/src/gallery/mutants/generate.rs";
+pub const GENERATOR: &str = "maintenance/xtask/src/gallery/mutants/generate.rs";
 
 /// The code to mutate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
@@ -93,15 +93,20 @@ impl Code {
     }
 
     /// All files of the workspace that has this code, without mutants.
-    pub fn files(self, root: &Path) -> Result<BTreeMap<PathBuf, handout::File>> {
+    pub fn files(self, root: &Path) -> Result<Files> {
         match self {
             Code::Solutions => solution_files(root),
-            Code::Libraries => library_files(root),
+            Code::Libraries => handout::tracked_files(root),
         }
     }
 
+    /// Where the workspace with its mutants is built.
+    pub fn copy(self, root: &Path) -> WorkspaceCopy {
+        WorkspaceCopy::new(root, &format!("mutants-of-{self:?}").to_lowercase())
+    }
+
     /// Describes each path and statement that our tables quote, but that `files` no longer have.
-    pub fn stale_quotations(self, files: &BTreeMap<PathBuf, handout::File>) -> Vec<String> {
+    pub fn stale_quotations(self, files: &Files) -> Vec<String> {
         let mut problems = Vec::new();
         for prefix in self.units().iter().flat_map(|unit| unit.prefixes) {
             if !files.keys().any(|path| path.to_string_lossy().starts_with(prefix)) {
@@ -123,17 +128,8 @@ impl Code {
     }
 }
 
-/// The files of this repository.
-fn library_files(root: &Path) -> Result<BTreeMap<PathBuf, handout::File>> {
-    let read = |name: String| {
-        let bytes = handout::read_source(root, &name).ok()?;
-        Some((PathBuf::from(&name), handout::File { source: name.into(), bytes }))
-    };
-    Ok(handout::tracked(root)?.into_iter().filter_map(read).collect())
-}
-
 /// The files that students get, with the model solutions filled in.
-fn solution_files(root: &Path) -> Result<BTreeMap<PathBuf, handout::File>> {
+fn solution_files(root: &Path) -> Result<Files> {
     let labs = handout::names(root, "1-5,kv3")?;
     let solved = handout::names(root, "1-2")?;
     let asked = handout::Asked { track: handout::Track::Course, labs, solved };
@@ -143,24 +139,8 @@ fn solution_files(root: &Path) -> Result<BTreeMap<PathBuf, handout::File>> {
     Ok(files)
 }
 
-/// Writes a copy of the workspace with all mutants. Returns its folder and the mutants.
-pub fn write_copy(root: &Path, code: Code) -> Result<(PathBuf, Vec<Mutant>)> {
-    let mut files = code.files(root)?;
-    let mutants = insert_mutants(&mut files, code)?;
-
-    let name = format!("mutants-of-{code:?}").to_lowercase();
-    let copy = root.join("target").join(&name);
-    handout::write_tree(&files, &copy)?;
-    // With equal version numbers, cargo would mistake the copy's build for the original's.
-    mark_versions(&copy, &name)?;
-    Ok((copy, mutants))
-}
-
 /// Rewrites those `files` that belong to `code`, and returns their mutants.
-pub fn insert_mutants(
-    files: &mut BTreeMap<PathBuf, handout::File>,
-    code: Code,
-) -> Result<Vec<Mutant>> {
+pub fn insert_mutants(files: &mut Files, code: Code) -> Result<Vec<Mutant>> {
     let mut mutants = Vec::new();
     let mut crate_roots = BTreeSet::new();
     for (path, file) in files.iter_mut() {
@@ -185,10 +165,10 @@ pub fn insert_mutants(
     Ok(mutants)
 }
 
-/// Builds the tests of the copy, in the target directory of the workspace at `root`.
-pub fn build(root: &Path, copy: &Path, code: Code) -> Result<Built> {
+/// Writes the mutated `files` to the copy, and builds their tests.
+pub fn build(copy: &WorkspaceCopy, files: Files, code: Code) -> Result<Built> {
     let all: Vec<&str> = code.units().iter().map(|unit| unit.tested_by).collect();
-    let mut command = IsolatedBuild { root, copy, target: &root.join("target") }.cargo("test")?;
+    let mut command = copy.cargo(files, "test")?;
     // Most mutants fail their first test, so optimising the tests would take longer than it saves.
     command.args(["--quiet", "--no-run", "--profile", QUICK]);
     command.args(Selection::parse("", &all.join(","))?.package_options());

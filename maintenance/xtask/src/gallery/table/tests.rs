@@ -3,7 +3,7 @@
 use super::score_file::ScoreLine;
 use super::summary::MARKER;
 use super::{BugResult, Caught, caught_by, merge_results, regressions, with_summary};
-use crate::gallery::bugs::{Bug, parse};
+use handout::bugs::{Bug, parse};
 
 /// Earlier results: `one` and `two` were caught, and `gone` has since left the gallery.
 const BEFORE: &str = "head\n\

@@ -25,7 +25,7 @@ use lab::drive::Interrupts;
 use super::accusations::{self, Report};
 use super::parallel::in_parallel;
 pub use copy::{Code, GENERATOR, insert_mutants};
-use copy::{build, tests_of, write_copy};
+use copy::{build, tests_of};
 use generate::Mutant;
 use judge::{Judged, Verdict, judge_all};
 
@@ -59,7 +59,8 @@ impl Options<'_> {
 /// Tests each mutant, and prints the score. Returns false if a mutant of the solutions has survived
 /// without a reason, or if the audit has found a fault in the reports.
 pub fn run(root: &Path, options: &Options<'_>) -> Result<bool> {
-    let (copy, mutants) = write_copy(root, options.code)?;
+    let mut files = options.code.files(root)?;
+    let mutants = insert_mutants(&mut files, options.code)?;
     let survivors_file = std::fs::read_to_string(root.join(SURVIVORS)).context(SURVIVORS)?;
     let listed = options.listed_survivors(&survivors_file);
     ensure!(
@@ -67,7 +68,8 @@ pub fn run(root: &Path, options: &Options<'_>) -> Result<bool> {
         "no mutant's name contains `{}`",
         options.names
     );
-    let built = build(root, &copy, options.code)?;
+    let copy = options.code.copy(root);
+    let built = build(&copy, files, options.code)?;
     let interrupts = Interrupts::catch()?;
 
     // A unit is a group of files whose mutants face the same tests.
@@ -84,7 +86,7 @@ pub fn run(root: &Path, options: &Options<'_>) -> Result<bool> {
         }
     }
 
-    let file = copy.with_extension("tsv");
+    let file = copy.folder.with_extension("tsv");
     std::fs::write(&file, results.iter().map(tsv_line).collect::<String>())?;
     println!("together: {}; see {}", score(&results), file.display());
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   gallery/*.bugs ──▶ one build with all bugs ──▶ each bug alone ──▶ gallery/score.tsv
-//!    (bugs.rs)          (planting.rs)               (hunt.rs)          (table.rs)
+//!    (handout::bugs)    (planting.rs)               (hunt.rs)          (table.rs)
 //! ```
 //!
 //! To *plant* the bugs is to build a copy of the sources that has each of them behind a numbered
@@ -14,7 +14,6 @@
 //! are solved.
 
 mod accusations;
-mod bugs;
 mod claims;
 mod hunt;
 pub mod mutants;
@@ -22,7 +21,6 @@ mod parallel;
 mod planting;
 mod reports;
 mod run;
-#[cfg(unix)]
 mod safety;
 mod scoring;
 mod table;
@@ -32,16 +30,16 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use clap::ArgAction;
+use handout::bugs::{Bug, Kind};
+use handout::gallery::{Raft, all_bugs, black_box};
+use handout::plant::VARIABLE;
 use lab::binaries::{QUICK, workspace};
 use lab::drive::Interrupts;
 use lab::options::{jobs_or_cores, number, yes_or_no};
 use lab::play;
 
-pub use bugs::{Bug, Kind};
-pub use handout::plant::VARIABLE;
 use hunt::{Budget, Suite, hunt};
-pub use planting::{Planted, Raft, all_bugs, black_box, plant, solved_plan};
-use planting::{plant_own, plant_with_profile};
+use planting::{Planted, plant, plant_own, plant_with_profile};
 use scoring::score_tests;
 
 /// For each bug, the test and the seed that have caught it when the results were last written.
@@ -86,7 +84,6 @@ pub struct Gallery {
     #[arg(long, value_enum, conflicts_with_all = ["play", "reports"])]
     audit: Option<reports::TestScope>,
     /// yes: instead of scoring the tests, check which bugs count as safety violations
-    #[cfg(unix)]
     #[arg(long, action = ArgAction::Set, default_value = "no", value_parser = yes_or_no)]
     #[arg(value_name = "yes/no")]
     #[arg(conflicts_with_all = ["play", "reports", "audit", "mutants"])]
@@ -165,11 +162,12 @@ pub fn gallery(args: &Gallery) -> Result<bool> {
         })?;
         return accusations::summarise(&root, &reports);
     }
-    #[cfg(unix)]
     if args.safety {
         let wanted = |bug: &Bug| is_selected(bug) && safety::applies_to(bug);
-        let trials =
-            examine_bugs(&root, &wanted, |planted| safety::try_bugs(planted, &scores, jobs))?;
+        let interrupts = Interrupts::catch()?;
+        let trials = examine_bugs(&root, &wanted, |planted| {
+            safety::try_bugs(planted, &scores, jobs, &interrupts)
+        })?;
         return safety::summarise(&trials);
     }
 

@@ -1,27 +1,32 @@
 //! `lab gallery --safety yes`: checks that the right planted changes count as safety violations.
 //!
-//! A run is *flagged* if its failure counts as a violation, which [lowers a grade](crate::grade).
+//! A run is *flagged* if its failure counts as a violation, which lowers a grade.
 //! Some test that students get must flag each bug with `harm: safety`. It may be an optional one,
 //! because the graded tests do not check every rule, such as those about failing disks. No graded
-//! test may flag a harmless variant. The tests run as they do for the grader, which is more lenient
-//! than `lab test`.
+//! test may flag a harmless variant. A run has the same verdict here as in the grader, because both
+//! get it from the same function of `runner`.
 //!
 //! The search for a flag goes on after other failures. It begins with the test that has caught the
 //! bug before, so most bugs need a single run.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use lab::binaries::Test;
+use lab::drive::{End, Interrupts, Plan, drive};
 use lab::parts;
 
 use super::hunt::SAFETY_SEEDS;
 use super::parallel::in_parallel;
+use super::run::{Failure, Runs};
 use super::{Bug, Kind, Planted, VARIABLE, table};
-use crate::grade::{Graded, run_as_graded};
 
 /// No grade file in `grading/` has these parts, so a flag in their tests would cost nothing.
 const UNGRADED_PARTS: [&str; 2] = ["kvlimit1", "nemesis"];
+
+/// A run that is silent for this long is in an endless loop, and is killed.
+const SILENCE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// What the tests have made of a bug or a harmless variant.
 pub struct Trial {
@@ -51,7 +56,12 @@ pub fn applies_to(bug: &Bug) -> bool {
 
 /// Tries the chosen bugs, `jobs` at a time, and prints a line for each. `scores` is the text of
 /// score.tsv.
-pub fn try_bugs(planted: &Planted, scores: &str, jobs: usize) -> Result<Vec<Trial>> {
+pub fn try_bugs(
+    planted: &Planted,
+    scores: &str,
+    jobs: usize,
+    interrupts: &Interrupts,
+) -> Result<Vec<Trial>> {
     let mut searches = Vec::new();
     for &switch in &planted.chosen {
         let bug = planted.bugs[switch].clone();
@@ -60,10 +70,9 @@ pub fn try_bugs(planted: &Planted, scores: &str, jobs: usize) -> Result<Vec<Tria
         searches.push(Search { bug, switch, tests });
     }
 
-    in_parallel(searches, jobs, |search| {
-        let flagged_by = search.find_flag(|test, seed| {
-            run_as_graded(test, seed, vec![(VARIABLE, search.switch.to_string())])
-        })?;
+    let interrupts = interrupts.clone();
+    in_parallel(searches, jobs, move |search| {
+        let flagged_by = search.find_flag(|test, seed| search.run(test, seed, &interrupts))?;
         println!("{:44} {}", search.bug.id, flagged_by.as_deref().unwrap_or("not flagged"));
         Ok(Trial { bug: search.bug.clone(), flagged_by })
     })
@@ -126,12 +135,30 @@ impl Search {
         if self.bug.kind == Kind::Harmless { 1..=1 } else { 1..=SAFETY_SEEDS }
     }
 
+    /// Runs a test with the bug, and returns its failure.
+    fn run(&self, test: &Test, seed: u64, interrupts: &Interrupts) -> Result<Option<Failure>> {
+        let plan = Plan {
+            tests: std::slice::from_ref(test),
+            seeds: (seed, seed + 1),
+            jobs: 1,
+            patience: SILENCE_TIMEOUT,
+            variables: vec![(VARIABLE, self.switch.to_string())],
+            ..Plan::default()
+        };
+
+        let mut runs = Runs::default();
+        ensure!(drive(&plan, interrupts, &mut runs)? == End::Complete, "interrupted");
+        Ok(runs.finished.pop().and_then(|(_, run)| run.failure))
+    }
+
     /// Describes the first run that is flagged, if any. `run` runs a test under a seed.
-    fn find_flag(&self, run: impl Fn(&Test, u64) -> Result<Graded>) -> Result<Option<String>> {
+    fn find_flag(
+        &self,
+        run: impl Fn(&Test, u64) -> Result<Option<Failure>>,
+    ) -> Result<Option<String>> {
         for seed in self.seeds() {
             for test in &self.tests {
-                let Graded { broke_safety, what, .. } = run(test, seed)?;
-                if broke_safety {
+                if let Some(Failure { broke_safety: true, what, .. }) = run(test, seed)? {
                     return Ok(Some(format!("{}, seed {seed}: {what}", test.name())));
                 }
             }
@@ -142,7 +169,8 @@ impl Search {
 
 #[cfg(test)]
 mod tests {
-    use super::super::bugs::parse;
+    use handout::bugs::parse;
+
     use super::*;
 
     fn planted(kind: &str) -> Bug {
@@ -164,7 +192,7 @@ mod tests {
         let search = Search { bug: bug.clone(), switch: 0, tests: tests.to_vec() };
         let flagged_by = search.find_flag(|test, seed| {
             let broke_safety = test.path == "b_3a" && seed == flagged_seed;
-            Ok(Graded { verdict: "fail".to_owned(), broke_safety, ..Graded::default() })
+            Ok(Some(Failure { broke_safety, ..Failure::default() }))
         });
         Trial { bug, flagged_by: flagged_by.unwrap() }
     }

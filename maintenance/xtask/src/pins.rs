@@ -12,20 +12,18 @@
 
 mod compiler;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
+use std::path::Path;
 
 use anyhow::Result;
-use handout::{File, Track};
+use handout::bugs::Bug;
+use handout::gallery::Raft;
+use handout::{File, Files, Track};
 
 use crate::gallery::mutants::{Code, GENERATOR, insert_mutants};
-use crate::gallery::{Bug, Raft, solved_plan};
 use crate::handouts::check_texts;
 use crate::solutions::{self, Solution};
 use compiler::{CompileError, packages_of, type_check};
-
-/// A *tree*: all files of a workspace, by their paths in it.
-type Files = BTreeMap<PathBuf, File>;
 
 /// Checks the planted bugs, the mutants and all solutions, and prints what no longer fits. Returns
 /// whether everything does.
@@ -64,7 +62,7 @@ pub fn check() -> Result<bool> {
 /// Type-checks a Raft with all its bugs planted, and returns the problems.
 fn check_bugs(root: &Path, raft: Raft) -> Result<Vec<String>> {
     let bugs = raft.bugs(root)?;
-    let files = planted_files(root, raft, &bugs)?;
+    let files = raft.planted_files(root, &bugs)?;
     let changed = bugs.iter().flat_map(|bug| &bug.edits).map(|edit| Path::new(&edit.file));
     let packages = packages_of(&files, changed);
 
@@ -72,23 +70,12 @@ fn check_bugs(root: &Path, raft: Raft) -> Result<Vec<String>> {
         Raft::Own => "pins-workspace",
         Raft::Course => "pins-handout",
     };
-    let without_bugs = || match raft {
-        Raft::Own => planted_files(root, raft, &[]),
-        Raft::Course => Ok(solved_plan(root)?.files),
-    };
     attribute_errors(
         |files| type_check(root, tree, files, &packages),
         &files,
-        without_bugs,
+        || raft.files(root),
         |error| describe_bug_error(error, &files, &bugs),
     )
-}
-
-fn planted_files(root: &Path, raft: Raft, bugs: &[Bug]) -> Result<Files> {
-    let file = |(path, text): (String, String)| {
-        (PathBuf::from(&path), File { source: path.into(), bytes: text.into_bytes() })
-    };
-    Ok(raft.planted_files(root, bugs)?.into_iter().map(file).collect())
 }
 
 /// Names the entry of the gallery that has caused an error, or else the file with the error.
@@ -226,10 +213,10 @@ mod tests {
 
         // Plant all bugs, and find the place at which the compiler would complain.
         let path = bugs[broken].edits[0].file.clone();
-        let text = Raft::Own.planted_files(&root, &bugs).unwrap().remove(&path).unwrap();
+        let files = Raft::Own.planted_files(&root, &bugs).unwrap();
+        let text = files[Path::new(&path)].text();
         let find = |(index, line): (usize, &str)| Some((index + 1, line.find("renamed()")? + 1));
         let (line, column) = text.lines().enumerate().find_map(find).unwrap();
-        let files = [(path.clone().into(), File { source: "".into(), bytes: text.into() })].into();
 
         let error = CompileError::parse(&format!("{path}:{line}:{column}: error[E0425]: a: b"));
         let (bug, line) = bug_at(&error.unwrap(), &files, &bugs).unwrap();
@@ -239,7 +226,7 @@ mod tests {
 
     #[test]
     fn an_error_of_the_handout_itself_names_the_file_that_stands_in_for_ours() {
-        let plain = solved_plan(&handout::root().unwrap()).unwrap().files;
+        let plain = Raft::Course.files(&handout::root().unwrap()).unwrap();
         let error = |line: &str| CompileError::parse(line).unwrap();
 
         // The empty tree stands for the one with a solution, which adds a second error.
