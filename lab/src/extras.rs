@@ -8,12 +8,12 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use clap::ArgAction;
 
 use crate::cli::choice::TestChoice;
 use crate::options::yes_or_no;
-use crate::{programs, service};
+use crate::{binaries, programs, service};
 
 #[derive(clap::Subcommand)]
 pub enum Command {
@@ -51,8 +51,14 @@ pub fn execute(command: Command) -> Result<ExitCode> {
         Command::CheckMarks(options) => run_xtask("check-marks", options),
         Command::Bench(options) => run_xtask("bench", with_part("--lab", options)),
         Command::Handout(options) => run_xtask("handout", with_part("--labs", options)),
-        Command::Grade(options) => programs::run("staff", &["grade"], options),
+        Command::Grade(options) => {
+            require_folder("grading")?;
+            programs::run("staff", &["grade"], options)
+        }
         Command::NewService { name, from, timed } => {
+            if from.is_none() {
+                require_folder("services")?;
+            }
             service::new_service(&name, from.as_deref(), timed).map(|()| ExitCode::SUCCESS)
         }
         Command::Page { folder } => {
@@ -61,6 +67,17 @@ pub fn execute(command: Command) -> Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
     }
+}
+
+/// Fails in a checkout from which this folder was deleted, to keep only the course.
+fn require_folder(folder: &str) -> Result<()> {
+    let root = binaries::root();
+    let is_checkout = root.join("lab/handout").is_dir();
+    ensure!(
+        !is_checkout || root.join(folder).is_dir(),
+        "this command needs the folder {folder}/, which this copy of the project lacks"
+    );
+    Ok(())
 }
 
 fn run_xtask(subcommand: &str, options: programs::Options) -> Result<ExitCode> {

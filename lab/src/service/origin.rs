@@ -47,7 +47,10 @@ impl Origin {
         let is_root = |folder: &&Path| folder.join("services").is_dir();
         match folder.ancestors().find(is_root) {
             Some(root) => Ok(Origin::Folder(root.to_path_buf())),
-            None => bail!("--from {}: this folder does not contain the labs", folder.display()),
+            None => bail!(
+                "--from {}: this folder does not contain the labs with their services/",
+                folder.display()
+            ),
         }
     }
 

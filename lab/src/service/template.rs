@@ -103,46 +103,38 @@ pub fn strip_template_only(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::service::timed::add_time;
 
-    fn timed_template(root: &Path) -> Template {
-        let mut template = Template::read(root).unwrap();
-        add_time(&mut template).unwrap();
-        template
-    }
+    const SOURCE: &str = "mod machine;\n# template only\nmod tests;\n# end\n";
 
-    fn labs_root() -> PathBuf {
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
-    }
-
-    /// Creates a root with a copy of the template, whose lines end with `line_end`.
-    fn copy_template(line_end: &str) -> tempfile::TempDir {
+    /// Creates a root with a template of one file, whose lines end with `line_end`.
+    fn small_template(line_end: &str) -> tempfile::TempDir {
         let root = tempfile::tempdir().unwrap();
-        for path in Template::read(&labs_root()).unwrap().files.keys() {
-            let text = read_text(&folder(&labs_root()).join(path)).unwrap();
-            let copy = folder(root.path()).join(path);
-            fs::create_dir_all(copy.parent().unwrap()).unwrap();
-            fs::write(copy, text.replace('\n', line_end)).unwrap();
-        }
+        let sources = folder(root.path()).join("src");
+        fs::create_dir_all(&sources).unwrap();
+        fs::write(sources.join("lib.rs"), SOURCE.replace('\n', line_end)).unwrap();
         root
+    }
+
+    fn expected() -> Template {
+        Template { files: [("src/lib.rs".into(), "mod machine;\n".to_owned())].into() }
     }
 
     #[test]
     fn a_template_with_crlf_gives_the_same_service() {
-        let root = copy_template("\r\n");
-        assert_eq!(timed_template(root.path()), timed_template(&labs_root()));
+        let root = small_template("\r\n");
+        assert_eq!(Template::read(root.path()).unwrap(), expected());
     }
 
     #[test]
     #[cfg(unix)]
     fn the_files_of_an_editor_are_left_out() {
-        let root = copy_template("\n");
+        let root = small_template("\n");
         let sources = folder(root.path()).join("src");
         std::os::unix::fs::symlink("user@host.1234", sources.join(".#lib.rs")).unwrap();
         for name in ["#lib.rs#", "lib.rs~", ".lib.rs.swp"] {
             fs::write(sources.join(name), [0xff]).unwrap();
         }
-        assert_eq!(timed_template(root.path()), timed_template(&labs_root()));
+        assert_eq!(Template::read(root.path()).unwrap(), expected());
 
         // A source file that is missing is still an error.
         std::os::unix::fs::symlink("nowhere", sources.join("extra.rs")).unwrap();

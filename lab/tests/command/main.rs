@@ -30,7 +30,6 @@ mod repeat;
 mod replay;
 mod same_cause;
 mod seed_slices;
-mod service;
 mod shapes;
 mod skips;
 mod sweep;

@@ -64,7 +64,7 @@ fn only_optimised_lab_tests_get_mimalloc() {
     let has_mimalloc =
         |arguments: &[&str]| cargo_arguments(arguments, &[]).contains("allocator/mimalloc");
     assert!(has_mimalloc(&["sweep", "4c"]) && has_mimalloc(&["sweep", "kvraft"]));
-    assert!(!has_mimalloc(&["test", "4c"]) && !has_mimalloc(&["sweep", "tally"]));
+    assert!(!has_mimalloc(&["test", "4c"]) && !has_mimalloc(&["sweep", "raft-core"]));
 }
 
 /// The profile `test` compiles quickly, and is used below 50 seeds.

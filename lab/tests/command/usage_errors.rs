@@ -93,6 +93,21 @@ fn a_missing_program_is_named() {
     std::fs::remove_dir_all(folder).unwrap();
 }
 
+#[test]
+fn a_command_names_the_deleted_folder_that_it_needs() {
+    let course = tempfile::tempdir().unwrap();
+    for file in ["lab/handout/Cargo.toml", "lab/src/parts.rs"] {
+        let path = course.path().join(file);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, "").unwrap();
+    }
+
+    for (arguments, folder) in [(&["grade"][..], "grading"), (&["new-service", "a"], "services")] {
+        let output = from_shell(arguments).current_dir(course.path()).output().unwrap();
+        super::assert_result(&output, ERROR, &format!("needs the folder {folder}/"));
+    }
+}
+
 /// None of these mistakes starts a build, and the advice leads to a command that works.
 #[test]
 fn words_that_select_nothing_get_advice() {

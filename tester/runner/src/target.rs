@@ -75,7 +75,7 @@ pub(crate) fn has_makefile() -> bool {
     let here = std::env::current_dir().unwrap_or_default();
     let workspace = here.ancestors().find(|folder| folder.join("Cargo.lock").is_file());
     // Any project may have a Makefile, so look for a file that only the full workspace has.
-    workspace.is_some_and(|root| root.join("grading/staff/Cargo.toml").is_file())
+    workspace.is_some_and(|root| root.join("lab/handout/Cargo.toml").is_file())
 }
 
 /// Whether this relative path names a file in the current directory or in one of its parents.

@@ -3,8 +3,6 @@
 //! Tutorials ask the reader to edit a file, and show the edit in a `diff` block. Those blocks have
 //! no line numbers, so a hunk applies if the file contains its context and its removed lines, once
 //! the page's earlier hunks have been applied.
-//!
-//! This test is next to the test of `maintenance/figure-2.md`, in the crate that compiles fastest.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -25,7 +23,7 @@ struct Hunk {
 
 #[test]
 fn every_shown_change_fits_the_code() {
-    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let workspace = compat::root();
 
     let mut checked = 0;
     for page in markdown_files(&workspace.join("docs")) {

@@ -4,8 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use super::{repository, run_ok};
-use crate::from_shell;
+use compat::root;
+
+use super::{from_shell, run_ok};
 
 /// Settings that change what a clone writes, or that make every commit fail.
 const PERSONAL_SETTINGS: &str = "[core]\nautocrlf = true\n[commit]\ngpgsign = true\n\
@@ -47,7 +48,7 @@ fn commit_small_labs(labs: &Path, home: &Path) {
         fs::create_dir_all(labs.join(folder)).unwrap();
     }
     for file in ["Cargo.toml", "Cargo.lock", "clippy.toml", "services/tally/Cargo.toml"] {
-        fs::copy(repository().join(file), labs.join(file)).unwrap();
+        fs::copy(root().join(file), labs.join(file)).unwrap();
     }
     fs::write(labs.join("labgob/Cargo.toml"), "[package]\nname = \"labgob\"\n").unwrap();
     fs::write(labs.join("labgob/src/lib.rs"), "").unwrap();

@@ -6,10 +6,10 @@ use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::Command;
 
+use compat::root;
 use serde_json::Value;
 
-use super::{repository, run_expecting, run_ok};
-use crate::{ERROR, from_make};
+use super::{ERROR, from_shell, run_expecting, run_ok};
 
 /// With these packages, cargo reuses the build of `make test`.
 const WHOLE_WORKSPACE: [&str; 2] = ["--workspace", "--exclude=benches"];
@@ -32,11 +32,11 @@ impl Workspace {
 
         // The tests of kvd depend on both services.
         for service in ["services/tally", "services/jobs"] {
-            symlink(repository().join(service), folder.join(service)).unwrap();
+            symlink(root().join(service), folder.join(service)).unwrap();
         }
 
         // Files are copied instead of linked, because cargo will change the lock file.
-        for entry in fs::read_dir(repository()).unwrap().map(Result::unwrap) {
+        for entry in fs::read_dir(root()).unwrap().map(Result::unwrap) {
             let name = entry.file_name();
             if entry.file_type().unwrap().is_file() {
                 fs::copy(entry.path(), folder.join(name)).unwrap();
@@ -49,8 +49,8 @@ impl Workspace {
 
     /// The command behind `make new-service NAME=…`.
     pub(super) fn new_service(&self, name: &str) -> Command {
-        let mut lab = from_make(&["new-service", name]);
-        lab.current_dir(&self.folder);
+        let mut lab = from_shell(&["new-service", name]);
+        lab.current_dir(&self.folder).env("MAKELEVEL", "1");
         lab
     }
 

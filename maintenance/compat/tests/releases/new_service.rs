@@ -7,16 +7,21 @@ mod workspace;
 
 use std::fs;
 use std::net::TcpListener;
-use std::path::Path;
 use std::process::Command;
 
-use super::{ERROR, FAIL, PASS, from_shell, temporary, text};
+use compat::{program, root};
+
 use cluster::{Cluster, certificates};
 use workspace::Workspace;
 
-const TUTORIAL: &str = include_str!("../../../docs/services/tutorial.md");
-const CLIENTS_PAGE: &str = include_str!("../../../docs/services/clients.md");
-const UPGRADE_PAGE: &str = include_str!("../../../docs/services/upgrade.md");
+const TUTORIAL: &str = include_str!("../../../../docs/services/tutorial.md");
+const CLIENTS_PAGE: &str = include_str!("../../../../docs/services/clients.md");
+const UPGRADE_PAGE: &str = include_str!("../../../../docs/services/upgrade.md");
+
+/// The exit codes of `lab` and of a service's program.
+const PASS: i32 = 0;
+const FAIL: i32 = 1;
+const ERROR: i32 = 2;
 
 #[test]
 fn names_that_a_service_cannot_have() {
@@ -122,6 +127,16 @@ fn follow_calls(cluster: &Cluster, page: &str) {
     }
 }
 
+/// `--timed` edits the template by quoting it. The next test notices a stale edit too, but slowly.
+#[test]
+fn the_edits_for_a_timed_service_fit_the_template() {
+    let workspace = Workspace::new("timed-edits");
+    run_ok(workspace.new_service("leases").arg("--timed"));
+
+    let machine = fs::read_to_string(workspace.folder.join("services/leases/src/machine.rs"));
+    assert!(machine.unwrap().contains("impl Timed for Leases"));
+}
+
 #[test]
 #[ignore = "endurance"]
 fn a_timed_service_passes_its_tests() {
@@ -167,13 +182,13 @@ fn a_service_that_has_changed_its_behaviour_passes_its_tests() {
 /// labs.
 #[test]
 fn a_service_outside_the_workspace() {
-    let folder = temporary("elsewhere");
-    fs::create_dir_all(&folder).unwrap();
+    let temporary = tempfile::tempdir().unwrap();
+    let folder = temporary.path();
     let new_service = |from: &str| from_shell(&["new-service", "stock", "--from", from]);
 
-    run_expecting(ERROR, new_service("/nonexistent/labs").current_dir(&folder));
+    run_expecting(ERROR, new_service("/nonexistent/labs").current_dir(folder));
 
-    let created = run_ok(new_service(repository().to_str().unwrap()).current_dir(&folder));
+    let created = run_ok(new_service(root().to_str().unwrap()).current_dir(folder));
     assert!(created.contains("lab test --seeds 100"), "{created}");
     let lints = fs::read_to_string(folder.join("stock/clippy.toml")).unwrap();
     assert!(lints.contains("SystemTime::now"), "{lints}");
@@ -190,16 +205,21 @@ fn a_service_outside_the_workspace() {
     let mut tree = lab::binaries::cargo();
     tree.current_dir(folder.join("stock")).env_remove("CARGO_TARGET_DIR");
     let dependencies = run_ok(tree.args(["tree", "--offline"]));
-    assert!(dependencies.contains(repository().join("tester").to_str().unwrap()), "{dependencies}");
+    assert!(dependencies.contains(root().join("tester").to_str().unwrap()), "{dependencies}");
 
     // Only the real programs depend on TLS.
     assert!(!dependencies.contains("rustls"), "the simulated tests need TLS:\n{dependencies}");
     assert!(run_ok(tree.args(["--features", "daemon"])).contains("rustls"));
-    fs::remove_dir_all(folder).unwrap();
 }
 
-fn repository() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+/// `lab` as a user starts it, whatever make has exported to this test.
+fn from_shell(arguments: &[&str]) -> Command {
+    let mut lab = Command::new(program("lab"));
+    lab.args(arguments).env("CARGO_TERM_COLOR", "never");
+    for name in ["MAKELEVEL", "LAB_MAKE", "TEST", "SEED", "SEEDS", "BACKEND"] {
+        lab.env_remove(name);
+    }
+    lab
 }
 
 /// Runs a command that must succeed, and returns all that it has printed.
@@ -211,7 +231,7 @@ fn run_ok(command: &mut Command) -> String {
 #[track_caller]
 fn run_expecting(exit_code: i32, command: &mut Command) -> String {
     let output = command.output().unwrap();
-    let printed = text(&output);
+    let printed = String::from_utf8_lossy_owned([output.stdout, output.stderr].concat());
     assert_eq!(output.status.code(), Some(exit_code), "{command:?}\n{printed}");
     printed
 }
