@@ -15,11 +15,11 @@ pub const CHECKSUMS: &str = ".cargo/checksums.txt";
 
 const HEADER: &str = "# The files as they were generated, for `cargo handout --update`.\n";
 
-/// Belongs to the learner, so an update never adds, changes or removes it.
-pub(crate) const MAKEFILE: &str = "Makefile";
+/// These belong to the learner, so an update never adds, changes or removes them.
+pub(crate) const MAKEFILES: [&str; 2] = ["Makefile", "GNUmakefile"];
 
-/// These are no amendments, because an update either ignores them or has to replace them.
-const UNRECORDED: [&str; 3] = [MAKEFILE, ORIGIN, CHECKSUMS];
+/// These are no amendments, because an update has to replace them.
+const RECORDS: [&str; 2] = [ORIGIN, CHECKSUMS];
 
 /// How many digits of a hash are kept. They only have to tell two versions of one file apart.
 const HASH_DIGITS: usize = 12;
@@ -33,7 +33,8 @@ impl Checksums {
         let entries = listing.split('\0').filter_map(|entry| {
             let (fields, path) = entry.split_once('\t')?;
             let hash = fields.rsplit(' ').next()?.get(..HASH_DIGITS)?;
-            (!UNRECORDED.contains(&path)).then(|| (path.to_owned(), hash.to_owned()))
+            let is_recorded = !MAKEFILES.contains(&path) && !RECORDS.contains(&path);
+            is_recorded.then(|| (path.to_owned(), hash.to_owned()))
         });
         Checksums(entries.collect())
     }

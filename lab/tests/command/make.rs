@@ -113,8 +113,7 @@ fn the_commands_of_a_handout_do_the_same_as_ours() {
     }
 }
 
-/// A student's Makefile either includes our commands, or gets them through the `GNUmakefile` that
-/// an update has added.
+/// A student's Makefile includes our commands, and its own rules take precedence.
 #[test]
 fn the_commands_of_a_handout_work_beside_the_rules_of_a_student() {
     const OWN_RULES: &str = "first: ; @echo first\nrsm1: ; @echo mine\n";
@@ -123,27 +122,24 @@ fn the_commands_of_a_handout_work_beside_the_rules_of_a_student() {
     std::fs::create_dir(folder.path().join("lab")).unwrap();
     write("lab/commands.mk", include_str!("../../handout/data/make/commands.mk"));
     write("lab/labs.json", "  \"lab\": \"tx1\",\n");
-    write("GNUmakefile", include_str!("../../handout/data/make/GNUmakefile.template"));
     for name_of_command in ["log", "sweep", "shardkv"] {
         write(name_of_command, "");
     }
 
     let directory = folder.path().display().to_string().replace(' ', "␣");
-    for last_line in ["", "include lab/commands.mk\n"] {
-        write("Makefile", &format!("{OWN_RULES}{last_line}"));
-        for (arguments, expected) in [
-            ("sweep 4c SEEDS=9", "sweep --lab=4c --seeds=9"),
-            ("sweep 6a", "sweep --lab=6a"),
-            ("sweep tx1b", "sweep --lab=tx1b"),
-            ("log", "log"),
-            ("raft1 RUN=-run␣3A", "test --run=-run 3A 3"),
-            ("shardkv", "test 5"),
-            ("rsm1", "mine"),
-            ("SEED=1", "first"),
-        ] {
-            let Some(outcome) = make(&format!("-C {directory} {arguments}"), &[]) else { return };
-            assert_eq!(outcome, clean_run(expected), "{arguments} with {last_line:?}");
-        }
+    write("Makefile", &format!("{OWN_RULES}include lab/commands.mk\n"));
+    for (arguments, expected) in [
+        ("sweep 4c SEEDS=9", "sweep --lab=4c --seeds=9"),
+        ("sweep 6a", "sweep --lab=6a"),
+        ("sweep tx1b", "sweep --lab=tx1b"),
+        ("log", "log"),
+        ("raft1 RUN=-run␣3A", "test --run=-run 3A 3"),
+        ("shardkv", "test 5"),
+        ("rsm1", "mine"),
+        ("SEED=1", "first"),
+    ] {
+        let Some(outcome) = make(&format!("-C {directory} {arguments}"), &[]) else { return };
+        assert_eq!(outcome, clean_run(expected), "{arguments}");
     }
 }
 

@@ -70,13 +70,6 @@ impl Repository {
         self.git(&arguments)
     }
 
-    /// The commands that `make` would run.
-    fn dry_make(&self, arguments: &[&str]) -> String {
-        let mut make = Command::new("make");
-        make.env_remove("MAKEFLAGS").current_dir(&self.folder);
-        run(make.arg("--dry-run").args(arguments))
-    }
-
     fn has(&self, file: &str) -> bool {
         self.folder.join(file).exists()
     }
@@ -162,7 +155,7 @@ fn a_handout_takes_corrections() {
     assert_eq!(repo.read("raft/src/raft.rs"), "// mine");
     assert_eq!(repo.read("syllabus.md"), "ours");
     assert!(!repo.has("old.png") && repo.has("clippy.toml"));
-    assert!(repo.has("Makefile") && !repo.has("GNUmakefile"));
+    assert!(repo.has("Makefile"));
     assert_eq!(repo.git(&["status", "--porcelain"]), "");
 
     // The patch for learners without a clone applies, although a file in it is binary.
@@ -235,7 +228,7 @@ fn amendments_survive_a_correction() {
     repo.remove();
 }
 
-/// Handouts up to release 0.2.0 have no checksums, so only git's reflog can tell what was amended.
+/// Handouts of release 0.2.0 have no checksums, so only git's reflog can tell what was amended.
 #[test]
 fn an_amended_handout_without_checksums_is_corrected_or_refused() {
     const GUIDE: &str = "docs/testing/simulator-rules.md";
@@ -342,122 +335,42 @@ fn a_correction_reaches_the_learners_files_and_keeps_their_edits() {
     repo.remove();
 }
 
-/// Up to release 0.1.17, a solved 4A was the library's rsm, whose files the model solution lacks.
+/// Such a handout does not say how it was made. A wrong guess would reveal a solution.
 #[test]
-fn another_rsm_is_replaced_only_if_learners_do_not_write_in_it() {
-    const OLD_FILE: &str = "rsm/src/hooks.rs";
+fn a_handout_from_before_release_0_2_is_refused() {
     if git::is_missing() {
         return;
     }
-    let with_old_rsm = |options: &[&str], edited: &str| {
-        let repo = Repository::new("with-old-rsm");
-        repo.generate(options);
-        repo.write(OLD_FILE, "// given");
-        repo.pretend_generated();
-        repo.write(edited, "// mine");
-        repo.commit_all(&LEARNER, &[]);
-        repo
-    };
-
-    let repo = with_old_rsm(&["--labs", "4", "--solved", "2-4a"], "rsm/src/reader.rs");
+    let repo = Repository::new("without-record");
+    repo.generate(&["--labs", "4", "--solved", "2-3"]);
+    repo.git(&["rm", "--quiet", handout::ORIGIN]);
+    repo.pretend_generated();
     let before = repo.git(&["rev-parse", "HEAD"]);
+
     let output = repo.handout("--update", &[]).output().unwrap();
     let error = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && error.contains("learners write 4C there"), "{output:?}");
+    assert!(!output.status.success() && error.contains("older than release 0.2.0"), "{output:?}");
     assert_eq!(repo.git(&["rev-parse", "HEAD"]), before);
-    assert_eq!(repo.git(&["status", "--porcelain"]), "");
-
-    let repo = with_old_rsm(&["--labs", "5", "--solved", "2-4"], "shardkv/src/group.rs");
-    repo.update(&[]);
-    assert!(!repo.has(OLD_FILE));
-    assert_eq!(repo.read("shardkv/src/group.rs"), "// mine");
     repo.remove();
 }
 
-/// A wrong guess at the options would reveal a solution, or remove given code.
+/// Learners may have written either file in a clone that the staff cannot see, and a change to it
+/// would then stop their `git pull`.
 #[test]
-fn a_handout_without_a_record_of_its_options_is_updated_with_the_same_ones() {
+fn a_correction_neither_adds_nor_removes_a_makefile() {
     if git::is_missing() {
         return;
     }
-    for options in [
-        "--labs 4 --solved 2-3d",
-        "--labs 4a,5b",
-        "--labs 2 --solved 1,3a-3b",
-        "--labs 2 --solved 3a-3c,4a --track rules",
-        "--labs 3 --solved 2,4a-4b,5,kv3a",
-    ] {
-        let repo = Repository::new("without-record");
-        repo.generate(&Vec::from_iter(options.split(' ')));
-        let original = repo.git(&["rev-parse", "HEAD"]);
-        repo.git(&["rm", "--quiet", handout::ORIGIN]);
-        repo.pretend_generated();
+    let repo = Repository::new("with-gnu-makefile");
+    repo.generate(&["--labs", "2"]);
+    repo.git(&["mv", "Makefile", "GNUmakefile"]);
+    repo.pretend_generated();
 
-        repo.update(&[]);
-        assert_eq!(repo.git(&["diff", "--stat", original.trim(), "HEAD"]), "", "{options}");
-        repo.remove();
-    }
-}
-
-/// Handouts used to have no Makefile. An update brings the make commands to all learners, including
-/// those who have written a Makefile that the staff cannot see.
-#[test]
-#[ignore = "endurance"]
-fn a_correction_adds_the_make_commands_and_keeps_every_makefile() {
-    const OWN_RULES: &str = "all: test-3a\ntest-3a: | log ; echo mine\n";
-    if git::is_missing() {
-        return;
-    }
-    if Command::new("make").arg("--version").output().is_err() {
-        return println!("SKIPPED: make is not installed");
-    }
-    let assert_forwards = |repo: &Repository| {
-        let command = repo.dry_make(&["test-4c", "SEED=17"]);
-        assert!(
-            command.contains("cargo lab test 4c") && command.contains("'SEED=17'"),
-            "{command}"
-        );
-    };
-
-    // Imitate such a handout.
-    let staff = Repository::new("without-makefile");
-    let options = ["--labs", "4"];
-    staff.generate(&options);
-    assert_forwards(&staff);
-    staff.git(&["rm", "--quiet", "Makefile", "lab/commands.mk"]);
-    staff.pretend_generated();
-
-    // Two learners write a Makefile, and one of them commits it.
-    let [pulling, patching] = ["pulling", "patching"].map(Repository::new);
-    for learner in [&pulling, &patching] {
-        staff.git(&["clone", "--quiet", ".", learner.folder.to_str().unwrap()]);
-        learner.write("Makefile", OWN_RULES);
-    }
-    pulling.commit_all(&LEARNER, &[]);
-
-    // The staff have one too. The update takes each of the documented ways.
-    staff.write("Makefile", OWN_RULES);
-    let printed = staff.update(&options);
-    pulling.git(&[&LEARNER[..], &["pull", "--no-rebase", "--no-edit"]].concat());
-    patching.write("correction.patch", &staff.suggested_patch(&printed));
-    patching.git(&["apply", "--reject", "correction.patch"]);
-
-    for repo in [staff, pulling, patching] {
-        assert_eq!(repo.read("Makefile"), OWN_RULES);
-        repo.write("log", "a prerequisite of their own rule, and not our command");
-        for goals in [&[][..], &["test-3a"]] {
-            let commands = repo.dry_make(goals);
-            assert!(
-                commands.contains("echo mine") && !commands.contains("cargo lab"),
-                "{commands}"
-            );
-        }
-        assert_forwards(&repo);
-
-        fs::remove_file(repo.folder.join("Makefile")).unwrap();
-        assert_forwards(&repo);
-        repo.remove();
-    }
+    repo.update(&[]);
+    assert!(repo.has(handout::CHECKSUMS), "there was no correction");
+    assert!(repo.has("GNUmakefile") && !repo.has("Makefile"));
+    assert!(repo.update(&[]).contains("up to date"));
+    repo.remove();
 }
 
 /// An update can add the optional lab `kv3`. It must then declare that lab's module in
@@ -491,24 +404,16 @@ fn a_correction_adds_the_classic_lab() {
     repo.remove();
 }
 
-/// Earlier releases handed out labs 1 and 5 whatever was asked for. A correction keeps them.
+/// A handout of release 0.2.0 may have labs 1 and 5 although its options do not ask for them.
 #[test]
 fn a_correction_keeps_the_labs_that_a_handout_came_with() {
     if git::is_missing() {
         return;
     }
     let repo = Repository::new("with-all-labs");
-    let root = handout::root().unwrap();
-    let files = |labs| {
-        let labs = handout::names(&root, labs).unwrap();
-        Plan::new(&root, Asked { track: Track::Course, labs, solved: Vec::new() }).unwrap().files
-    };
-
-    // Imitate such a handout: it has the files of all labs, but its README asks only for lab 3.
-    handout::write(files("1-5"), &repo.folder).unwrap();
-    handout::write(files("3").get_key_value(Path::new("README.md")), &repo.folder).unwrap();
-    repo.git(&["init", "--quiet"]);
-    repo.commit_all(&GENERATOR, &[]);
+    repo.generate(&["--labs", "1-5"]);
+    repo.write(handout::ORIGIN, "track = 'course'\nlabs = ['3a', '3b', '3c', '3d']\nsolved = []");
+    repo.pretend_generated();
 
     repo.update(&["--labs", "3"]);
     for name in ["mapreduce", "shardkv"] {

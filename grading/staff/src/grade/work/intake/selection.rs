@@ -134,7 +134,7 @@ fn classify(name: &str, entry: &Entry, handout: &Plan, received: &Received) -> F
     if name == "Cargo.lock" {
         return FileKind::Given;
     }
-    // `cargo handout --update` adds this file to the handouts that came without a Makefile.
+    // Some handouts of release 0.2.0 have this file instead of a Makefile, and keep it in an update.
     if name == "GNUmakefile" {
         return FileKind::Given;
     }
