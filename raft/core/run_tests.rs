@@ -4,12 +4,11 @@
 //! It has no tests of its own to list. So `make test`, which starts only programs that list some,
 //! runs the core's tests once.
 //!
-//! Cargo does not tell a test its options. So the second cargo takes the target folder from the
-//! first one's paths, and always works offline: `raft` has all dependencies that the core's tests
-//! need, so the first cargo has downloaded them.
+//! Cargo does not tell a test its options. So the second cargo takes the folder and the profile
+//! from the path of this program, and always works offline: `raft` has all dependencies that the
+//! core's tests need, so the first cargo has downloaded them.
 
 use std::env;
-use std::path::Path;
 use std::process::{Command, ExitCode};
 
 fn main() -> ExitCode {
@@ -17,12 +16,9 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
 
-    let target_folder = Path::new(env!("CARGO_TARGET_TMPDIR"))
-        .parent()
-        .expect("the folder for temporary files is in the target folder");
     let status = Command::new(env!("CARGO"))
-        .args(["test", "--offline", "--package", "raft-core", "--target-dir"])
-        .arg(target_folder)
+        .args(["test", "--offline", "--package", "raft-core"])
+        .args(runner::cargo_paths::options_of_this_build())
         .arg("--")
         .args(env::args_os().skip(1))
         .status()

@@ -167,6 +167,7 @@ mod tests {
         let builds = |folder: &Path| {
             let mut command = cargo();
             command.args(["build", "--quiet", "--offline"]).env("CARGO_TARGET_DIR", &target);
+            command.env("CARGO_BUILD_BUILD_DIR", &target);
             command.current_dir(folder).output().unwrap().status.success()
         };
         assert!(builds(folder));

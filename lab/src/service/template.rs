@@ -112,7 +112,7 @@ mod tests {
     }
 
     fn labs_root() -> PathBuf {
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+        rig::package_folder().join("..")
     }
 
     /// Creates a root with a copy of the template, whose lines end with `line_end`.

@@ -4,7 +4,6 @@
 //! others generate a small workspace with [`TwoCrates`].
 
 use std::fs;
-use std::path::Path;
 use std::process::Output;
 
 use serde_json::json;
@@ -83,7 +82,7 @@ fn handout_with_mistakes() -> TwoCrates {
 /// Runs `lab` in a `folder` of the workspace. Returns its exit code and its stdout.
 fn run_in(workspace: &TwoCrates, folder: &str, arguments: &[&str]) -> (Option<i32>, String) {
     let mut lab = from_shell(arguments);
-    lab.current_dir(workspace.path(folder)).env("CARGO_TARGET_DIR", workspace.path("target"));
+    lab.current_dir(workspace.path(folder)).envs(workspace.cargo_folders());
     code_and_stdout(&mut lab)
 }
 
@@ -139,8 +138,7 @@ fn tests_write_their_runs_where_the_command_looks() {
 
     let runs = workspace.read("runs");
     let target = runs.strip_suffix("/lab").unwrap();
-    let folder_of_lab = Path::new(env!("CARGO_BIN_EXE_lab")).parent().unwrap();
-    assert!(folder_of_lab.starts_with(target), "{runs}");
+    assert!(rig::program("lab").starts_with(target), "{runs}");
 }
 
 #[test]

@@ -32,13 +32,16 @@ struct Printed {
 
 impl Installation {
     fn new() -> Installation {
-        let target = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        let target = tempfile::tempdir_in(rig::temporary_folder()).unwrap();
         // This file marks the folder as a target folder of cargo.
         fs::write(target.path().join("CACHEDIR.TAG"), "").unwrap();
 
         let programs = target.path().join("debug");
         fs::create_dir(&programs).unwrap();
-        fs::hard_link(env!("CARGO_BIN_EXE_lab"), programs.join("lab")).unwrap();
+        if fs::hard_link(rig::program("lab"), programs.join("lab")).is_err() {
+            // With `build.build-dir`, the target folder may be on another file system.
+            rig::succeeds(Command::new("install").arg(rig::program("lab")).arg(&programs));
+        }
         fs::hard_link(std::env::current_exe().unwrap(), programs.join("tests")).unwrap();
         Installation { target }
     }

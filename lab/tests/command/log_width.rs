@@ -24,7 +24,7 @@ fn log_in_terminal(suffix: &str) -> Option<String> {
     let mut script = Command::new("script");
     script.args(["--quiet", "--return", "--command", &command, "/dev/null"]);
     script.env_clear().env("PATH", std::env::var_os("PATH").unwrap());
-    script.env("SHELL", "/bin/sh").env("PROGRAM", env!("CARGO_BIN_EXE_lab"));
+    script.env("SHELL", "/bin/sh").env("PROGRAM", rig::program("lab"));
     let Ok(output) = script.current_dir(&folder).stdin(Stdio::null()).output() else {
         println!("SKIPPED: script is not installed");
         return None;

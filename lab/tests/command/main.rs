@@ -56,7 +56,7 @@ const ERROR: i32 = 2;
 /// `lab` as a user starts it, so that its messages say `--seed 1`. It has a clean environment, in
 /// which the misbehaving tests do misbehave.
 fn from_shell(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_lab"));
+    let mut command = Command::new(rig::program("lab"));
     command.args(arguments).env(misbehaving::VARIABLE, "1").env_remove("MAKELEVEL");
     command.env_remove("RUST_LOG").env("CARGO_TERM_COLOR", "never");
 

@@ -4,7 +4,6 @@
 //! these tests put a stand-in for cargo on the path. It starts `lab` in a *dry run*, in which `lab`
 //! only prints the arguments that it has understood.
 
-use std::path::Path;
 use std::process::{Command, Output};
 
 use super::{from_make, text};
@@ -35,12 +34,12 @@ fn outcome_of(output: &Output) -> Outcome {
 ///
 /// `arguments` is split at spaces, so `␣` stands for a space within one argument.
 fn make(arguments: &str, variables: &[(&str, &str)]) -> Option<Outcome> {
-    let stand_in = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stand-in");
+    let stand_in = rig::package_folder().join("tests/stand-in").display().to_string();
     let mut make = Command::new("make");
     make.current_dir("..").arg("--no-print-directory");
     make.args(arguments.split(' ').map(|word| word.replace('␣', " ")));
     make.env_clear().env("PATH", format!("{stand_in}:{}", std::env::var("PATH").unwrap()));
-    make.env("PROGRAMS", Path::new(env!("CARGO_BIN_EXE_lab")).parent().unwrap());
+    make.env("PROGRAMS", rig::program("lab").parent().unwrap());
     make.env("HOME", "/home/a b"); // the space tests the quoting of `~`
 
     let Ok(output) = make.envs(variables.iter().copied()).output() else {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 use std::process::Output;
 
 use super::{ERROR, FAIL, PASS, assert_result, lab, text, this_binary};
@@ -68,13 +67,9 @@ fn a_milestone_without_tests_is_an_error() {
     assert_result(&run_milestone("3d", "1", &[]), ERROR, "test the earlier parts");
 }
 
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
-}
-
 /// The names of the functions in the tests of lab 3 that learners get.
 fn functions_of_lab_3() -> BTreeSet<String> {
-    let walk = walkdir::WalkDir::new(root().join("raft/tests/lab")).into_iter();
+    let walk = walkdir::WalkDir::new("../raft/tests/lab").into_iter();
     let mut names = BTreeSet::new();
     for entry in walk.filter_entry(|entry| entry.file_name() != "library") {
         let source = fs::read_to_string(entry.unwrap().path()).unwrap_or_default();
@@ -86,12 +81,12 @@ fn functions_of_lab_3() -> BTreeSet<String> {
 
 #[test]
 fn the_milestones_are_those_of_the_guide_and_have_each_test_of_their_part_once() {
-    let list = fs::read_to_string(root().join("lab/src/test/milestones.txt")).unwrap();
+    let list = fs::read_to_string("src/test/milestones.txt").unwrap();
     let functions = functions_of_lab_3();
 
     for guide in ["3a-election", "3b-log", "3c-persistence", "3d-snapshots"] {
         let part = &guide[..2];
-        let text = fs::read_to_string(root().join(format!("docs/labs/{guide}.md"))).unwrap();
+        let text = fs::read_to_string(format!("../docs/labs/{guide}.md")).unwrap();
         let count = text.matches("\n### Milestone ").count();
 
         let mut headings = Vec::new();

@@ -19,7 +19,7 @@ fn cargo_arguments(arguments: &[&str], variables: &[(&str, &str)]) -> String {
     fs::write(folder.join("test"), "echo \"$@\" >&2; exit 1").unwrap();
 
     // The script `metadata` calls the real cargo, so that `lab` sees the crates of this workspace.
-    let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
+    let manifest = rig::package_folder().join("Cargo.toml").display().to_string();
     let metadata = format!("exec '{}' metadata \"$@\" --manifest-path '{manifest}'", env!("CARGO"));
     fs::write(folder.join("metadata"), metadata).unwrap();
 

@@ -141,7 +141,7 @@ fn a_log_shows_rpcs_unless_other_topics_are_chosen() {
     std::fs::write(&trace, format!("{record}\n")).unwrap();
 
     let log = |options: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_lab"));
+        let mut command = Command::new(rig::program("lab"));
         text(&command.args(["log", "--file"]).arg(trace.path()).args(options).output().unwrap())
     };
     assert!(log(&[]).contains("Raft.RequestVote"), "{}", log(&[]));

@@ -77,8 +77,8 @@ fn the_lock_file_of_a_first_build_is_no_change_of_the_code() {
     let project = project.path();
     fs::write(project.join("Cargo.toml"), "[workspace]\n").unwrap();
 
-    let binary = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stand-in/first-build");
-    let mut sweep = sweep_with(binary, &project.join("reports"), "1/2");
+    let binary = rig::package_folder().join("tests/stand-in/first-build");
+    let mut sweep = sweep_with(binary.to_str().unwrap(), &project.join("reports"), "1/2");
     sweep.current_dir(project).env("PROJECT", project).env("TEST_PROGRAM", this_binary());
     assert!(!is_skipped(&mut sweep));
     assert!(is_skipped(&mut sweep));

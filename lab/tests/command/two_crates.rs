@@ -36,8 +36,14 @@ impl TwoCrates {
     /// `lab` at the root of the workspace, as a Makefile would start it.
     pub fn lab(&self, arguments: &[&str]) -> Command {
         let mut lab = from_make(arguments);
-        lab.current_dir(&self.root).env("CARGO_TARGET_DIR", self.path("target"));
+        lab.current_dir(&self.root).envs(self.cargo_folders());
         lab
+    }
+
+    /// The variables that keep the build in this workspace, whatever the user's settings are. In a
+    /// shared folder, cargo would mistake the crates of another test for these.
+    pub fn cargo_folders(&self) -> [(&str, PathBuf); 2] {
+        ["CARGO_TARGET_DIR", "CARGO_BUILD_BUILD_DIR"].map(|name| (name, self.path("target")))
     }
 
     pub fn path(&self, relative: &str) -> PathBuf {

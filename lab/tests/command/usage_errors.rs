@@ -80,7 +80,7 @@ fn a_missing_program_is_named() {
     let lab = folder.join("lab");
     // A child of another test could inherit a file that this process writes, and Linux does not
     // execute a file that is open for writing. So another process makes the copy.
-    let copied = Command::new("install").arg(env!("CARGO_BIN_EXE_lab")).arg(&lab).status();
+    let copied = Command::new("install").arg(rig::program("lab")).arg(&lab).status();
     assert!(copied.unwrap().success());
 
     for (command, program) in [("grade", "staff"), ("explore", "lab-explore")] {

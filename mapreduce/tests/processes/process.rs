@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use runner::cargo_paths::{program, temporary_folder};
+
 /// The longest wait for a process or a file.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -16,7 +18,7 @@ pub const OUTPUT_FILES: usize = 10;
 
 /// Creates an empty folder. Tests run in parallel, so each must use another `name`.
 pub fn empty_folder(name: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("mapreduce-{name}"));
+    let folder = temporary_folder().join(format!("mapreduce-{name}"));
     let _ = fs::remove_dir_all(&folder); // it exists after a failed test
     fs::create_dir_all(&folder).unwrap();
     folder
@@ -60,7 +62,7 @@ impl Process {
     }
 
     fn start_with_stdout(folder: &Path, arguments: &[&str], stdout: Stdio) -> Process {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_mapreduce"));
+        let mut command = Command::new(program("mapreduce"));
         command.args(arguments).current_dir(folder).stdout(stdout).stderr(Stdio::piped());
         Process { child: command.spawn().unwrap() }
     }

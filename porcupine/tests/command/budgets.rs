@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::json;
 
-use crate::support::{Exit, PROGRAM, VALID_HISTORY, lost_add, porcupine, write_file};
+use crate::support::{Exit, VALID_HISTORY, lost_add, porcupine, program, write_file};
 
 #[test]
 fn an_exhausted_budget_gives_no_verdict() {
@@ -67,7 +67,7 @@ fn an_explanation_does_not_wait_for_another_key() {
     let path = write_file("hard-key.jsonl", &(exponential_history() + lost_append));
 
     let limited = r#"ulimit -t 10 && exec "$0" check --explain "$1""#;
-    Run::of(Command::new("sh").args(["-c", limited, PROGRAM, &path]))
+    Run::of(Command::new("sh").args(["-c", limited]).arg(program()).arg(&path))
         .finds_violation()
         .prints("These 2 operations contradict each other");
 }
@@ -106,7 +106,7 @@ fn a_violation_in_a_long_history_takes_little_cpu_time() {
 
     // The limit is on CPU time, so a busy machine cannot exceed it.
     let limited = r#"ulimit -t 4 && exec "$0" check "$1""#;
-    let run = Run::of(Command::new("sh").args(["-c", limited, PROGRAM, &path]));
+    let run = Run::of(Command::new("sh").args(["-c", limited]).arg(program()).arg(&path));
     run.finds_violation();
     assert!(run.stdout.contains(&format!("(line {})", STALE_GET + 1)), "{}", run.stdout);
 }
@@ -132,7 +132,7 @@ fn the_additions_to_a_verdict_need_little_memory() {
 fn the_verdict_comes_first() {
     use std::io::{BufRead, BufReader};
 
-    let mut command = Command::new(PROGRAM);
+    let mut command = Command::new(program());
     command.args(["check", "--html", "/dev/stderr", &write_file("first.txt", &lost_add(1_000))]);
     let mut child = command
         .args(["--timeout", "60s"])
@@ -150,7 +150,7 @@ fn the_verdict_comes_first() {
 #[test]
 fn the_timeout_holds_while_a_file_is_read() {
     // Standard input stays open, so only the limit ends the command.
-    let mut command = Command::new(PROGRAM);
+    let mut command = Command::new(program());
     command.args(["check", "--json", "--timeout", "100ms", "-", "next.jsonl"]);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let _open_stdin = child.stdin.take();

@@ -285,7 +285,7 @@ fn json_lines_have_keys_and_unknown_outcomes() {
 /// The files that a run of Jepsen or Maelstrom creates.
 #[test]
 fn a_folder_stands_for_its_history_and_results_are_refused() {
-    let folder = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("store/latest");
+    let folder = rig::temporary_folder().join("store/latest");
     std::fs::create_dir_all(&folder).unwrap();
     let folder = folder.display().to_string();
     let results = "{:perf {:valid? true}, :workload {:valid? true}, :valid? true}";

@@ -4,7 +4,6 @@
 //! [`VALID_HISTORY`] puts and gets the values "x" and "y" under the key "k".
 
 use std::fs;
-use std::path::Path;
 
 use crate::support::{Exit, VALID_HISTORY, json_lines, porcupine, write_file};
 
@@ -70,7 +69,7 @@ fn annotations_are_drawn_beside_the_history() {
 #[test]
 fn a_page_never_overwrites_an_input() {
     let history = write_file("kept.jsonl", VALID_HISTORY);
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let folder = rig::temporary_folder();
     let same_file_by_another_path = folder.join("../tmp/kept.jsonl").display().to_string();
     for html in [&history, &same_file_by_another_path] {
         porcupine(&["check", &history, "--html", html]).rejects("would overwrite the input");

@@ -8,7 +8,7 @@ use std::fs;
 use std::process::Command;
 
 use crate::support::{
-    Exit, PROGRAM, Run, VALID_HISTORY, check, check_with, gzipped, porcupine, write_file,
+    Exit, Run, VALID_HISTORY, check, check_with, gzipped, porcupine, program, write_file,
     zstd_compressed,
 };
 
@@ -16,7 +16,7 @@ use crate::support::{
 fn standard_input_is_read_packed_or_not() {
     for bytes in [VALID_HISTORY.into(), gzipped(VALID_HISTORY), zstd_compressed(VALID_HISTORY)] {
         let input = fs::File::open(write_file("standard-input", &bytes)).unwrap();
-        let run = Run::of(Command::new(PROGRAM).args(["check", "-"]).stdin(input));
+        let run = Run::of(Command::new(program()).args(["check", "-"]).stdin(input));
         run.passes().prints("-: linearizable (4 operations");
     }
 }

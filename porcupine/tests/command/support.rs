@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::Write;
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -10,7 +10,9 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 
-pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_porcupine");
+pub(crate) fn program() -> PathBuf {
+    rig::program("porcupine")
+}
 
 /// A linearizable history of six lines, of which lines 1 and 3 are blank. It puts "x" and then "y",
 /// and gets each. The get of "y" in line 6 sees a put that never returned.
@@ -87,7 +89,7 @@ impl Run {
 }
 
 pub(crate) fn porcupine(arguments: &[&str]) -> Run {
-    Run::of(Command::new(PROGRAM).args(arguments))
+    Run::of(Command::new(program()).args(arguments))
 }
 
 /// Runs `porcupine check` on a file with this content.
@@ -108,7 +110,7 @@ pub(crate) fn check_with(content: &str, options: &[&str]) -> Run {
 
 /// Writes a temporary file, and returns its path. No other test may use the same name.
 pub(crate) fn write_file(name: &str, content: &(impl AsRef<[u8]> + ?Sized)) -> String {
-    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+    let path = rig::temporary_folder().join(name);
     fs::write(&path, content).expect("the file can be written");
     path.display().to_string()
 }

@@ -25,7 +25,7 @@ struct Hunk {
 
 #[test]
 fn every_shown_change_fits_the_code() {
-    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let workspace = Path::new("../..");
 
     let mut checked = 0;
     for page in markdown_files(&workspace.join("docs")) {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::devtools::DevTools;
-use crate::{is_installed, target_folder};
+use crate::{is_installed, temporary_folder};
 
 /// The timeout for the page to reach an expected state, which allows for a busy machine.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -49,7 +49,7 @@ pub fn browse(name: &str, page: &str, fragment: &str) -> Option<(String, String)
 /// Writes `page` into this test program's folder under `target/tmp`, and returns its path.
 fn save_page(name: &str, page: &str) -> PathBuf {
     let test = std::env::current_exe().unwrap();
-    let folder = target_folder().join("tmp").join(test.file_name().unwrap());
+    let folder = temporary_folder().join(test.file_name().unwrap());
     std::fs::create_dir_all(&folder).unwrap();
 
     let path = folder.join(name);

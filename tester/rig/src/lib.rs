@@ -1,4 +1,5 @@
-//! What the tests with real processes share: ports, folders, servers, links and a browser.
+//! What the tests with real processes share: programs, ports, folders, servers, links and a
+//! browser.
 //!
 //! Start with `Servers`, which combines the other parts. Every process is killed when its value is
 //! dropped, and every wait has a timeout. A function that cannot do its job panics, and the failing
@@ -12,6 +13,8 @@
 )]
 
 pub mod browser;
+#[path = "../../runner/src/cargo_paths.rs"]
+mod cargo_paths;
 mod devtools;
 mod folder;
 mod http;
@@ -20,11 +23,13 @@ mod ports;
 mod process;
 mod proxy;
 mod servers;
-mod target;
 #[cfg(test)]
 mod tests;
 mod wait;
 
+pub use cargo_paths::{
+    build_folder, options_of_this_build, package_folder, program, target_folder, temporary_folder,
+};
 pub use folder::Folder;
 pub use http::{get, wait_until_ready};
 pub use open_files::{in_own_process, raise_file_limit};
@@ -32,5 +37,4 @@ pub use ports::Ports;
 pub use process::{Process, is_installed, kill, succeeds, text, this_test};
 pub use proxy::{Conditions, Proxy};
 pub use servers::{Servers, init};
-pub use target::{profile_folder, target_folder};
 pub use wait::{wait_for, wait_for_ok, wait_until};

@@ -1,6 +1,7 @@
 //! Tests of the rig itself: ports, retries, clean-up, and the report of a failure.
 
 mod children;
+mod paths;
 
 use std::net::TcpListener;
 use std::process::Command;

@@ -3,9 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-/// Either file marks a target directory. Cargo writes the first only into a directory that it
-/// creates itself, so a mounted volume or a directory made with `mkdir` has only the second.
-const MARKER_FILES: [&str; 2] = ["CACHEDIR.TAG", ".rustc_info.json"];
+use crate::cargo_paths::is_marked;
 
 /// The directory of one run: `target/lab/<test>-<run>`, where `run` is its seed or `threads`.
 #[must_use]
@@ -36,17 +34,13 @@ pub fn runs_folder() -> PathBuf {
 /// The target directory that contains a program. With `cargo build --target`, cargo also marks the
 /// subdirectory for that platform, so the outer one has to be chosen.
 fn target_of(program: &Path) -> Option<PathBuf> {
-    let inner = program.ancestors().find(|folder| is_target_dir(folder))?;
-    inner.ancestors().take_while(|folder| is_target_dir(folder)).last().map(Path::to_path_buf)
+    let inner = program.ancestors().find(|folder| is_marked(folder))?;
+    inner.ancestors().take_while(|folder| is_marked(folder)).last().map(Path::to_path_buf)
 }
 
 fn target_above_current_dir() -> Option<PathBuf> {
     let current_dir = std::env::current_dir().ok()?;
-    current_dir.ancestors().map(|folder| folder.join("target")).find(|folder| is_target_dir(folder))
-}
-
-fn is_target_dir(folder: &Path) -> bool {
-    MARKER_FILES.iter().any(|marker| folder.join(marker).is_file())
+    current_dir.ancestors().map(|folder| folder.join("target")).find(|folder| is_marked(folder))
 }
 
 /// How the command `lab` is started here: `cargo lab` in the workspace that has it, and `lab`

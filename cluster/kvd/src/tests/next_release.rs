@@ -111,7 +111,7 @@ fn spawn_server(servers: &Servers, id: usize, build: Build) {
     match build {
         Build::Current => {
             // `cargo test -p kvd` has built it.
-            let kvd = rig::profile_folder().join("kvd");
+            let kvd = rig::program("kvd");
             servers.spawn_founder(id, Command::new(kvd).args(options.split(' ')));
         }
         Build::Next => {

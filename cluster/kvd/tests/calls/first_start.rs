@@ -9,7 +9,7 @@ use crate::servers::TIMEOUT;
 
 /// A command of kvd with the options of the only server.
 fn kvd(servers: &rig::Servers, subcommand: Option<&str>) -> Command {
-    let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
+    let mut kvd = Command::new(rig::program("kvd"));
     kvd.env_remove("RUST_LOG").args(subcommand).args(servers.options(1, 1));
     kvd
 }

@@ -1,6 +1,5 @@
 //! Runs the commands of docs/servers/clients.md, and compares their output with the page.
 
-use std::path::Path;
 use std::process::Command;
 
 use crate::servers::{Servers, wait_for};
@@ -40,7 +39,8 @@ fn run(servers: &rig::Servers, command: &str) -> Option<String> {
     }
 
     let port = servers.addresses[1].port().to_string();
-    let programs = Path::new(env!("CARGO_BIN_EXE_kv")).parent().unwrap().display();
+    let kv = rig::program("kv");
+    let programs = kv.parent().unwrap().display();
     let output = Command::new("sh")
         .args(["-c", &command.replace("7001", &port)])
         .env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()))

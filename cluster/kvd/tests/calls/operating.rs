@@ -5,6 +5,7 @@
 
 use std::io::Read as _;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Starts a server whose log goes to a pipe.
 fn spawn_kvd(options: &str) -> Process {
-    let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
+    let mut kvd = Command::new(rig::program("kvd"));
     Process::spawn(kvd.args(options.split(' ')).stderr(Stdio::piped()).env_remove("RUST_LOG"))
 }
 
@@ -29,7 +30,7 @@ fn wait_for_address(kvd: &Process) -> String {
 
 /// Runs `kv`, which must succeed, and returns its output.
 fn kv(servers: &Servers, words: &[&str]) -> String {
-    let mut kv = Command::new(env!("CARGO_BIN_EXE_kv"));
+    let mut kv = Command::new(rig::program("kv"));
     rig::succeeds(kv.args(["--servers", &servers.addresses.join(",")]).args(words))
 }
 
@@ -210,9 +211,9 @@ fn kv_reports_a_lost_majority() {
 }
 
 /// A command that runs `program` as process 1 of a new PID namespace, as a container would.
-fn as_process_1(program: &str) -> Command {
+fn as_process_1(program: &Path) -> Command {
     let mut unshare = Command::new("unshare");
-    unshare.args(["--pid", "--fork", "--kill-child", program]);
+    unshare.args(["--pid", "--fork", "--kill-child"]).arg(program);
     unshare
 }
 
@@ -231,7 +232,7 @@ fn process_1_obeys_sigterm_before_and_after_it_has_started() {
         return println!("SKIPPED: a PID namespace needs unshare and root");
     }
     let servers = rig::Servers::new("kvd-process-1", TIMEOUT);
-    let kvd = env!("CARGO_BIN_EXE_kvd");
+    let kvd = &rig::program("kvd");
 
     // Server 1 serves, whereas server 2 never finishes its start, because nobody adds it.
     rig::init(Command::new(kvd).args(servers.options(1, 1)));

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use kvd::config::Settings;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/kvd.md");
+const PAGE: &str = "../../docs/reference/kvd.md";
 
 /// The text before this line is written by hand.
 const GENERATED: &str = "<!-- `make record` generates the rest of this page from the help. -->\n";
@@ -36,7 +36,7 @@ struct Help {
 /// Runs a command such as `kv member` with `-h`, and parses its output.
 fn help(command: &str) -> Help {
     let (program, words) = command.split_once(' ').unwrap_or((command, ""));
-    let path = if program == "kv" { env!("CARGO_BIN_EXE_kv") } else { env!("CARGO_BIN_EXE_kvd") };
+    let path = rig::program(program);
     let text = rig::succeeds(Command::new(path).args(words.split_whitespace()).arg("-h"));
     Help {
         about: text.lines().next().unwrap().trim_end_matches('.').to_owned(),

@@ -33,7 +33,7 @@ impl Servers {
         let rig = rig::Servers::start("kvd-calls", TIMEOUT, |rig| {
             let options = prepare(rig);
             for id in 1..=count {
-                let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
+                let mut kvd = Command::new(rig::program("kvd"));
                 kvd.current_dir(&*rig.folder).args(rig.options(id, count)).args(&options);
                 rig.spawn_founder(id, &mut kvd);
             }
@@ -50,7 +50,7 @@ impl Servers {
         let rig = rig::Servers::start("kvd-calls", TIMEOUT, |rig| {
             for (proxy, id) in proxies.iter().zip(1..) {
                 proxy.set_target(rig.addresses[id]);
-                let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
+                let mut kvd = Command::new(rig::program("kvd"));
                 kvd.args(["--id", &id.to_string(), "--cluster", &members]);
                 kvd.arg("--listen").arg(rig.addresses[id].to_string());
                 rig.spawn_founder(id, kvd.arg("--data").arg(rig.data(id)));
@@ -107,7 +107,7 @@ impl Servers {
         let mut shell = Command::new("sh");
         shell
             .args(["-ec", script])
-            .envs([("KV", env!("CARGO_BIN_EXE_kv")), ("KVD", env!("CARGO_BIN_EXE_kvd"))])
+            .envs([("KV", rig::program("kv")), ("KVD", rig::program("kvd"))])
             .env("SERVERS", self.addresses.join(","))
             .current_dir(&*self.rig.folder);
         shell

@@ -36,7 +36,7 @@ pub fn is_usable() -> bool {
 
 /// A command that runs `program`, and records its calls in `file`. Give the program only canonical
 /// paths, so that they equal those which the kernel reports.
-pub fn command(program: &str, file: &Path) -> Command {
+pub fn command(program: &Path, file: &Path) -> Command {
     let mut strace = Command::new("strace");
     strace.arg("-D"); // the program, not strace, is the process that the test can kill
     strace.args(["-f", "--seccomp-bpf"]); // follow all threads, but stop only at traced calls

@@ -84,7 +84,7 @@ fn a_backup_finds_a_leader_that_the_options_do_not_list() {
     let (servers, follower) = start_with_follower();
 
     let file = servers.folder.join("backup");
-    let mut backup = Command::new(env!("CARGO_BIN_EXE_kvd"));
+    let mut backup = Command::new(rig::program("kvd"));
     backup.arg("backup").arg(&file).args(["--cluster", &servers.member_entry(follower)]);
     let title = rig::succeeds(&mut backup);
     assert!(title.contains(" 1 keys"), "{title}");

@@ -169,7 +169,7 @@ fn machines_that_have_joined_survive_a_power_cut() {
 /// Takes a backup with the directory of server 1, and restarts all servers from it with `--join`.
 fn back_up_and_restore_joined_servers(servers: &Servers) {
     let file = servers.folder.join("backup");
-    let mut backup = Command::new(env!("CARGO_BIN_EXE_kvd"));
+    let mut backup = Command::new(rig::program("kvd"));
     backup.arg("backup").arg(&file).arg("--data");
     rig::succeeds(backup.arg(servers.data(1)));
 

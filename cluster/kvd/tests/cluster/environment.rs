@@ -9,8 +9,6 @@ use std::time::Duration;
 
 use rig::{Servers, succeeds, wait_until_ready};
 
-const KVD: &str = env!("CARGO_BIN_EXE_kvd");
-
 /// The longest wait for a start.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -20,7 +18,10 @@ const NOBODY: u32 = 65534;
 #[test]
 fn a_server_under_nohup_outlives_its_terminal() {
     let servers = Servers::start("nohup", TIMEOUT, |servers| {
-        servers.spawn_founder(1, Command::new("nohup").arg(KVD).args(servers.options(1, 1)));
+        servers.spawn_founder(
+            1,
+            Command::new("nohup").arg(rig::program("kvd")).args(servers.options(1, 1)),
+        );
     });
 
     servers.signal(1, "HUP");
@@ -57,7 +58,7 @@ fn an_unprivileged_user_serves_and_restores_on_a_volume_of_root() {
 pub fn install_kvd(path: &Path) {
     // A child of another test could inherit a file that this process writes, and Linux does not
     // execute a file that is open for writing. So another process makes the copy.
-    succeeds(Command::new("install").arg(KVD).arg(path));
+    succeeds(Command::new("install").arg(rig::program("kvd")).arg(path));
 }
 
 /// Creates a directory that belongs to root, is writable for all, and passes its group on.

@@ -42,7 +42,7 @@ impl Deref for Servers {
 
 /// Starts a server with the files of server `id`, and with `claimed` as its `--id`.
 pub fn run_as(servers: &rig::Servers, id: usize, claimed: usize, options: &[&str]) {
-    let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
+    let mut kvd = Command::new(rig::program("kvd"));
     kvd.args(["--id", &claimed.to_string(), "--log-bytes", LOG_BYTES]).args(options);
     kvd.arg("--data").arg(servers.data(id));
     if id <= 3 && options.contains(&"--cluster") {
@@ -161,7 +161,7 @@ impl Servers {
     /// The command `kv member` with these arguments, which is killed after a minute.
     pub fn member_command(&self, words: &[&str]) -> Command {
         let mut command = Command::new("timeout");
-        command.args(["60", env!("CARGO_BIN_EXE_kv")]);
+        command.arg("60").arg(rig::program("kv"));
         command.args(["--servers", &self.running_addresses().join(",")]);
         command.arg("member").args(words);
         command
@@ -182,7 +182,7 @@ impl Servers {
 
     /// Runs a command of kvd on the data directory of a stopped server.
     pub fn run_offline(&self, id: usize, words: &[&str], members: &[String]) {
-        let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
+        let mut kvd = Command::new(rig::program("kvd"));
         kvd.args(words).args(["--id", &id.to_string(), "--cluster", &members.join(",")]);
         rig::succeeds(kvd.arg("--data").arg(self.data(id)));
     }

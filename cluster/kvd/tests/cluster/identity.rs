@@ -18,8 +18,6 @@ use crate::environment::install_kvd;
 use crate::processes::{Cluster, followers_of, id_of};
 use crate::protocols::get;
 
-const KVD: &str = env!("CARGO_BIN_EXE_kvd");
-
 /// The exit code of a server that refuses its data directory.
 const EXIT_MISMATCH: i32 = 2;
 
@@ -151,7 +149,7 @@ struct Failure {
 
 /// The program kvd of the build directory, with a time limit.
 fn kvd() -> Command {
-    with_time_limit(Path::new(KVD))
+    with_time_limit(&rig::program("kvd"))
 }
 
 /// A command that runs `program` for at most 10 s, because a server that wrongly starts would never
@@ -181,7 +179,7 @@ fn restore_error(backup: &Path, data_dir: &Path) -> String {
 
 /// What `kvd check` prints about a data directory.
 fn output_of_check(data_dir: &Path) -> String {
-    let output = Command::new(KVD).arg("check").arg(data_dir).output();
+    let output = Command::new(rig::program("kvd")).arg("check").arg(data_dir).output();
     String::from_utf8(output.unwrap().stdout).unwrap()
 }
 

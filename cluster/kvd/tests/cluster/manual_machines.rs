@@ -4,7 +4,7 @@
 //! paths are redirected into that directory, and its addresses to local ports. Shell functions
 //! stand in for the programs that need root.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use kvd::client::Credentials;
@@ -154,7 +154,7 @@ impl Machines {
             certs.join("ca.pem"),
             certs.join(format!("server-{id}.pem")),
             certs.join(format!("server-{id}.key")),
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("kvd.service"),
+            rig::package_folder().join("kvd.service"),
         ] {
             let link = self.root(id).join(file.file_name().unwrap());
             let _ = std::os::unix::fs::symlink(&file, link);
@@ -273,6 +273,6 @@ impl Drop for Machines {
 }
 
 /// The directory with `kvd` and `kv`.
-fn programs_dir() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_kvd")).parent().unwrap()
+fn programs_dir() -> PathBuf {
+    rig::program("kvd").parent().unwrap().to_owned()
 }

@@ -126,7 +126,7 @@ fn a_wrong_address_can_be_corrected() {
 /// Runs `kv backup`, and returns the path of the file.
 fn back_up_to_file(servers: &Servers) -> PathBuf {
     let file = servers.folder.join("file");
-    let mut kv = Command::new(env!("CARGO_BIN_EXE_kv"));
+    let mut kv = Command::new(rig::program("kv"));
     kv.args(["--servers", &servers.running_addresses().join(","), "backup"]).arg(&file);
     rig::succeeds(&mut kv);
     file

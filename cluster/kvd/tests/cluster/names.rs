@@ -30,8 +30,8 @@ fn start_machine(servers: &Servers, id: usize) {
     machine
         .args(["--mount", "--pid", "--fork", "--kill-child", "bash", "-c", SUPERVISOR_SCRIPT])
         .env("ROOT", &*servers.folder)
-        .env("UNIT", concat!(env!("CARGO_MANIFEST_DIR"), "/kvd.service"))
-        .env("KVD", env!("CARGO_BIN_EXE_kvd"))
+        .env("UNIT", rig::package_folder().join("kvd.service"))
+        .env("KVD", rig::program("kvd"))
         .env("ID", id.to_string())
         .env("MEMBERS", [1, 2, 3].map(member).join(","));
     servers.spawn(id, &mut machine);
@@ -53,7 +53,7 @@ fn servers_start_when_their_names_resolve() {
     let prints = |text| servers.process(1).line_with(text, TIMEOUT).is_some();
 
     for id in 1..=3 {
-        rig::init(Command::new(env!("CARGO_BIN_EXE_kvd")).args(servers.options(id, 3)));
+        rig::init(Command::new(rig::program("kvd")).args(servers.options(id, 3)));
     }
 
     // A server whose own name does not resolve says so, and is restarted.

@@ -63,7 +63,8 @@ impl Machines {
         for id in 1..=3 {
             let mut server = Command::new("ip");
             server
-                .args(["netns", "exec", &machines.namespace(id as u32), env!("CARGO_BIN_EXE_kvd")])
+                .args(["netns", "exec", &machines.namespace(id as u32)])
+                .arg(rig::program("kvd"))
                 .args(["--id", &id.to_string(), "--insecure", "--cluster", &members.join(",")]);
             machines.servers.spawn_founder(id, server.arg("--data").arg(machines.servers.data(id)));
         }

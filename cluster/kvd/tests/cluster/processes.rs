@@ -167,7 +167,7 @@ impl Cluster {
     }
 
     fn kvd_command(&self, server: usize) -> Command {
-        let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
+        let mut kvd = Command::new(rig::program("kvd"));
         kvd.arg("--id").arg(id_of(server).to_string());
         if self.credentials.is_some() {
             kvd.arg("--tls").arg(self.file("certs"));
@@ -212,7 +212,7 @@ impl Cluster {
     pub fn restore_to(&self, folder: &Path, server: usize, backup: &Path) {
         let member = |id| format!("{id}=127.0.0.1:0");
         let members: Vec<String> = (1..=self.len()).map(member).collect();
-        let mut restore = Command::new(env!("CARGO_BIN_EXE_kvd"));
+        let mut restore = Command::new(rig::program("kvd"));
         restore.arg("restore").arg(backup).arg("--data").arg(folder);
         restore.args(["--id", &id_of(server).to_string(), "--cluster", &members.join(",")]);
         rig::succeeds(&mut restore);

@@ -346,7 +346,7 @@ fn a_data_directory_belongs_to_one_server() {
     let folder = cluster.data_dir(0);
     let folder = folder.to_str().unwrap();
     let kvd = |arguments: &[&str]| {
-        let output = Command::new(env!("CARGO_BIN_EXE_kvd")).args(arguments).output().unwrap();
+        let output = Command::new(rig::program("kvd")).args(arguments).output().unwrap();
         (output.status.code(), rig::text(&output))
     };
 

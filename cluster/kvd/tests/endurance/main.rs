@@ -32,7 +32,7 @@ struct Measurement {
 /// measures it.
 fn measure(store_bytes: u64, value_bytes: u64) -> Measurement {
     let servers = rig::Servers::start("kvd-memory", TIMEOUT, |servers| {
-        let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
+        let mut kvd = Command::new(rig::program("kvd"));
         // Scale the log with the store. The default is about a tenth of 600 MB.
         kvd.args(servers.options(1, 1)).args(["--log-bytes", &(store_bytes / 10).to_string()]);
         servers.spawn_founder(1, &mut kvd);

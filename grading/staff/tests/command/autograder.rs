@@ -10,12 +10,11 @@ use std::time::Duration;
 
 use runner::{TestOptions, lab_test};
 
+use runner::cargo_paths::{package_folder, program};
+
 use crate::course::{Course, SERVER};
 use crate::environment::isolated;
 use crate::text;
-
-const CRATE_ROOT: &str = env!("CARGO_MANIFEST_DIR");
-const GRADER: &str = env!("CARGO_BIN_EXE_staff");
 
 /// Fills the folder `source`, with a wrapper that runs the grader without building the submission.
 fn install_read_only_grader(course: &Course) {
@@ -33,15 +32,17 @@ for word in "$@"; do
     *) words+=("$word") ;;
     esac
 done
-cd '{CRATE_ROOT}'
-exec '{GRADER}' "${{words[@]}}" --read-only
-"#
+cd '{package}'
+exec '{grader}' "${{words[@]}}" --read-only
+"#,
+        package = package_folder().display(),
+        grader = program("staff").display(),
     );
     course.write_script("source/labs/target/debug/staff", &wrapper);
 }
 
 fn run_script(course: &Course) -> Output {
-    let mut script = isolated(&format!("{CRATE_ROOT}/../../grading/gradescope/run_autograder"));
+    let mut script = isolated(package_folder().join("../gradescope/run_autograder"));
     script.env("AUTOGRADER", course.path("")).env("TMPDIR", course.path(""));
     script.output().unwrap()
 }
@@ -107,8 +108,8 @@ fn install_grader_without_time(course: &Course) {
     let wrapper = format!(
         r#"#!/bin/bash
 points=$PWD/../grade.toml out=${{!#}}
-cd '{CRATE_ROOT}'
-'{GRADER}' grade --points "$points" --binary '{}' --sandbox none --jobs 1 --out "$out" &
+cd '{package}'
+'{grader}' grade --points "$points" --binary '{}' --sandbox none --jobs 1 --out "$out" &
 until grep -qs 'runs passed' "$out"/binary/runs/1/results.json; do
     kill -0 $! || exit 2
     sleep 0.05
@@ -117,7 +118,9 @@ kill $!
 wait
 exit 124
 "#,
-        this.display()
+        this.display(),
+        package = package_folder().display(),
+        grader = program("staff").display(),
     );
     course.write_script("source/labs/target/debug/staff", &wrapper);
 }

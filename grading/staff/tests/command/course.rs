@@ -234,7 +234,7 @@ impl Course {
 /// The text of a grade file in `grading/`. It is read at run time, because a file that is compiled
 /// in counts as code, and editing it would make the grader report another release.
 pub fn shipped_grade_file(name: &str) -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(name)).unwrap()
+    fs::read_to_string(Path::new("..").join(name)).unwrap()
 }
 
 /// A `grade.toml` for lab 2.

@@ -1,11 +1,12 @@
 //! Keeps the settings of whoever runs these tests from the programs that the tests start.
 
+use std::ffi::OsStr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
 /// A command without the user's git configuration, and without the settings of make and `lab`.
-pub fn isolated(program: &str) -> Command {
+pub fn isolated(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();

@@ -197,7 +197,7 @@ fn only_pseudonyms_and_points_are_published() {
 
 /// Publishes the results to a new folder, and returns the text of its only file.
 fn publish(course: &Course, folder: &str) -> String {
-    let mut script = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../publish"));
+    let mut script = Command::new(runner::cargo_paths::package_folder().join("../publish"));
     script.arg(course.path("out")).arg(course.path(folder)).env("LC_ALL", "C");
     let output = script.output().unwrap();
     assert!(output.status.success(), "{}", text(&output));

@@ -62,7 +62,7 @@ use std::process::{Command, Output};
 /// `lab <arguments>`, without the settings that this process may have inherited.
 #[cfg(unix)]
 fn command(arguments: &[&str]) -> Command {
-    let mut command = environment::isolated(env!("CARGO_BIN_EXE_staff"));
+    let mut command = environment::isolated(runner::cargo_paths::program("staff"));
     command.args(arguments);
     command
 }

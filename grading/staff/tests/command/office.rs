@@ -66,7 +66,7 @@ impl Office {
         let mut shell = isolated("sh");
         shell.arg("-c").arg(format!("{PRELUDE}; {line}")).current_dir(self.files.path(""));
         shell
-            .env("STAFF", env!("CARGO_BIN_EXE_staff"))
+            .env("STAFF", runner::cargo_paths::program("staff"))
             .env("CARGO", self.files.path("target/cargo"));
         let output = shell.output().unwrap();
         assert!(output.status.success(), "{line}\n{}", text(&output));

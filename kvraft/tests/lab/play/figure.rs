@@ -24,7 +24,7 @@ use crate::harness::{Found, Servers, Versioned};
 const SERVERS: usize = 3;
 const SEED: u64 = 1;
 
-const RECORDING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/figures/lost-reply.txt");
+const RECORDING: &str = "../docs/figures/lost-reply.txt";
 
 /// How long each message takes. It is much longer than [`POLL`], so that a frame which waits for a
 /// message is taken while that message is still in flight.

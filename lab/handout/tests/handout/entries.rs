@@ -74,7 +74,7 @@ impl Project {
     /// Runs `cargo handout` with `options` and the folder `name`. Returns that, or else the error.
     fn handout(&self, options: &str, name: &str) -> Result<PathBuf, String> {
         let out = self.folder.path().join(name);
-        let mut command = git::isolated(env!("CARGO_BIN_EXE_handout"));
+        let mut command = git::isolated(rig::program("handout"));
         command.current_dir(self.root()).args(options.split(' ')).arg(&out);
         let output = command.output().unwrap();
         if output.status.success() {

@@ -1,5 +1,6 @@
 //! Keeps the git configuration of whoever runs the tests out of them.
 
+use std::ffi::OsStr;
 use std::process::Command;
 
 /// Personal settings, each of which could spoil a commit, a merge or a patch of ours.
@@ -17,7 +18,7 @@ pub const AWKWARD_SETTINGS: &str = "
 ";
 
 /// Starts git, or a program that uses it, without the user's and the system's settings.
-pub fn isolated(program: &str) -> Command {
+pub fn isolated(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
         // This one only says where git is installed.

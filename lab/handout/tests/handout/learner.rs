@@ -23,15 +23,15 @@ struct Repository {
 impl Repository {
     /// Chooses a folder that does not exist yet.
     fn new(name: &str) -> Repository {
-        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+        let folder = rig::temporary_folder().join(name);
         let _ = fs::remove_dir_all(&folder);
         Repository { folder }
     }
 
     /// The program `handout`, with this folder as the value of `--out` or `--update`.
     fn handout(&self, mode: &str, options: &[&str]) -> Command {
-        let mut handout = git::isolated(env!("CARGO_BIN_EXE_handout"));
-        handout.current_dir(env!("CARGO_MANIFEST_DIR")).args(options).arg(mode).arg(&self.folder);
+        let mut handout = git::isolated(rig::program("handout"));
+        handout.args(options).arg(mode).arg(&self.folder);
         handout
     }
 

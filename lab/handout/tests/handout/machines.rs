@@ -10,7 +10,7 @@ use handout::{Asked, Plan, Track};
 use crate::git;
 
 fn empty_folder(name: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+    let folder = rig::temporary_folder().join(name);
     let _ = fs::remove_dir_all(&folder);
     fs::create_dir_all(&folder).unwrap();
     folder
@@ -94,7 +94,7 @@ fn the_commit_of_a_handout_ignores_personal_settings() {
     handout::write([("config", &*settings), ("ignore", "Cargo.lock\n.cargo/\n")], &home).unwrap();
 
     let out = home.join("labs");
-    let mut command = git::isolated(env!("CARGO_BIN_EXE_handout"));
+    let mut command = git::isolated(rig::program("handout"));
     command.args(["--labs", "2", "--out"]).arg(&out).env("GIT_CONFIG_GLOBAL", home.join("config"));
     // With this, git calls the ownership of every folder dubious: our sources, and the handout.
     succeed(command.env("GIT_TEST_ASSUME_DIFFERENT_OWNER", "1"));

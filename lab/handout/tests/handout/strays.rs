@@ -46,7 +46,7 @@ fn write_untidy_project(copy: &Path) {
 
 /// Runs `cargo handout` in `project`, and checks what it has written to `labs` and printed.
 fn assert_ships_only_the_chosen(project: &Path, options: &[&str], labs: &Path) {
-    let mut command = git::isolated(env!("CARGO_BIN_EXE_handout"));
+    let mut command = git::isolated(rig::program("handout"));
     let output = command.current_dir(project).args(options).arg(labs).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 

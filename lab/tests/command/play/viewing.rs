@@ -10,7 +10,6 @@
 //! - `$(id)` finds an element.
 
 use std::fs;
-use std::path::Path;
 
 use serde_json::{Value, json};
 
@@ -268,7 +267,7 @@ fn a_wrong_answer_is_marked_where_it_arrives() {
 /// `make record` draws the picture of docs/testing/playground.md.
 #[test]
 fn the_picture_in_the_documents_as_recorded() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/pictures/play.png");
+    let path = rig::package_folder().join("../docs/pictures/play.png");
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
         let Some(mut page) = Page::open() else { return };
         resize(&mut page, &DOCUMENT);

@@ -15,7 +15,7 @@ use crate::{ERROR, from_make};
 const WHOLE_WORKSPACE: [&str; 2] = ["--workspace", "--exclude=benches"];
 
 /// A workspace with links to the crates of this one, and a separate folder for services. It is in
-/// the target folder and uses the same build settings, so only the new service is compiled.
+/// the build folder and uses the same build settings, so only the new service is compiled.
 pub(super) struct Workspace {
     pub folder: PathBuf,
     /// Cargo's target folder, which is shared with the real workspace.
@@ -25,7 +25,7 @@ pub(super) struct Workspace {
 impl Workspace {
     pub(super) fn new(name: &str) -> Workspace {
         let target = rig::target_folder();
-        let folder = target.join(format!("test-{name}"));
+        let folder = rig::build_folder().join(format!("test-{name}"));
         // A test that was killed may have left the folder behind.
         let _ = fs::remove_dir_all(&folder);
         fs::create_dir_all(folder.join("services")).unwrap();
@@ -112,6 +112,8 @@ impl Workspace {
     fn cargo(&self, subcommand: &str, service: &str) -> Command {
         let mut cargo = lab::binaries::cargo();
         cargo.current_dir(&self.folder).env("CARGO_TARGET_DIR", &self.target);
+        // The user's own setting may depend on the path of the workspace.
+        cargo.env("CARGO_BUILD_BUILD_DIR", "{workspace-root}/..");
         cargo.args([subcommand, "--offline", "--features", &format!("{service}/daemon")]);
         cargo
     }

@@ -17,7 +17,7 @@ const VERSION_OFFSET: usize = 8;
 
 /// The golden directory of a version. Never change its files.
 fn golden_path(version: u32) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/v{version}"))
+    PathBuf::from(format!("tests/golden/v{version}"))
 }
 
 /// The writes that produced the golden directories. They use every kind of record, and fill several

@@ -16,12 +16,12 @@ mod setup;
 mod show;
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use commands::Script;
 
 fn scripts_folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenarios/scripts")
+    PathBuf::from("tests/scenarios/scripts")
 }
 
 /// Declares one test for each script, and keeps a list of their names.

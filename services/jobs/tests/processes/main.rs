@@ -21,7 +21,7 @@ const TAKE: &str = r#"{"Take":{"hide_ms":600000}}"#;
 
 /// A subcommand of the program `jobs`.
 fn command(name: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_jobs"));
+    let mut command = Command::new(rig::program("jobs"));
     command.arg(name);
     command
 }

@@ -15,8 +15,6 @@ use shardbank::machine::{Bank, Deposit, SHARDS};
 
 use crate::{TIMEOUT, certs, create_certs};
 
-const BANK_PROGRAM: &str = env!("CARGO_BIN_EXE_shardbank");
-
 /// The value of `--cluster` for each of the bank's two groups.
 fn bank_groups(servers: &Servers) -> [String; 2] {
     [servers.members(1..=3), servers.members(4..=6)]
@@ -24,7 +22,7 @@ fn bank_groups(servers: &Servers) -> [String; 2] {
 
 /// A command of the bank's server program, with the options that select a group.
 fn bank_command(servers: &Servers, name: &str, group: usize) -> Command {
-    let mut command = Command::new(BANK_PROGRAM);
+    let mut command = Command::new(rig::program("shardbank"));
     command.args([name, "--name", &format!("bank-{group}")]);
     command.args(["--cluster", &bank_groups(servers)[group], "--tls"]).arg(certs(servers));
     command
@@ -43,7 +41,7 @@ fn serve_bank(servers: &Servers, ids: RangeInclusive<usize>) {
 
 /// A command of the client program, such as `deposit ACCOUNT AMOUNT` or `move SHARD GROUP`.
 fn teller(servers: &Servers, words: &str) -> Command {
-    let mut teller = Command::new(env!("CARGO_BIN_EXE_teller"));
+    let mut teller = Command::new(rig::program("teller"));
     teller.args(words.split(' ')).arg(certs(servers)).args(bank_groups(servers));
     teller
 }
@@ -67,7 +65,7 @@ fn assert_balances(servers: &Servers, expected: [Option<u64>; 2]) {
 #[test]
 fn a_second_mover_completes_the_move_of_one_that_has_crashed() {
     let servers = Servers::start("shardbank", TIMEOUT, |servers| {
-        create_certs(BANK_PROGRAM, servers, &servers.members(1..=6));
+        create_certs("shardbank", servers, &servers.members(1..=6));
         serve_bank(servers, 1..=6);
     });
 

@@ -20,5 +20,6 @@ fn certs(servers: &Servers) -> PathBuf {
 }
 
 fn create_certs(program: &str, servers: &Servers, members: &str) {
-    succeeds(Command::new(program).arg("certs").arg(certs(servers)).args(["--cluster", members]));
+    let mut command = Command::new(rig::program(program));
+    succeeds(command.arg("certs").arg(certs(servers)).args(["--cluster", members]));
 }

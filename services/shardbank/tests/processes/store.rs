@@ -10,8 +10,6 @@ use shardbank::store::{self, group::Store};
 
 use crate::{TIMEOUT, certs, create_certs};
 
-const STORE_PROGRAM: &str = env!("CARGO_BIN_EXE_store");
-
 /// One of the clusters of the store.
 struct StoreCluster {
     name: &'static str,
@@ -32,7 +30,7 @@ impl StoreCluster {
 
     /// Starts one server of this cluster. Its environment tells it where the other clusters are.
     fn serve(&self, servers: &Servers, id: usize) {
-        let mut serve = Command::new(STORE_PROGRAM);
+        let mut serve = Command::new(rig::program("store"));
         serve.args(["serve", "--id", &id.to_string()]);
         serve.args(["--name", self.name, "--cluster", &self.members(servers)]);
         serve.arg("--tls").arg(certs(servers)).arg("--data").arg(servers.data(id));
@@ -55,7 +53,7 @@ impl StoreCluster {
 #[test]
 fn a_group_pulls_a_shard_after_a_crash_of_all_its_servers() {
     let servers = Servers::start("store", TIMEOUT, |servers| {
-        create_certs(STORE_PROGRAM, servers, &servers.members(1..=5));
+        create_certs("store", servers, &servers.members(1..=5));
         for cluster in [CONTROLLER, GROUP_0, GROUP_1] {
             for id in cluster.ids.clone() {
                 cluster.serve(servers, id);

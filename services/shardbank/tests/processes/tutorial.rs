@@ -37,7 +37,7 @@ fn crate_folder(name: &str, root: &Path) -> String {
 /// Cargo resolves the tutorial's manifest, with folders in place of the address of the repository.
 #[test]
 fn the_manifest_of_the_tutorial_needs_tls_only_for_real_servers() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let root = rig::package_folder().join("../..");
     let lines = manifest_blocks().flat_map(str::lines);
     let manifest: String = lines.map(|line| with_local_path(line, &root) + "\n").collect();
 

@@ -59,10 +59,10 @@ impl Page {
     }
 
     fn navigate(&self, browser: &mut Browser, visit: &str, fragment: &str) {
-        let path = format!("{}/{}", env!("CARGO_TARGET_TMPDIR"), self.file_name);
+        let path = rig::temporary_folder().join(&self.file_name);
         std::fs::write(&path, &self.html).unwrap();
 
-        let url = format!("file://{path}?{visit}#{fragment}");
+        let url = format!("file://{}?{visit}#{fragment}", path.display());
         browser.call("Page.navigate", json!({ "url": url }));
         browser.wait_for(&format!(
             "location.search === '?{visit}' && document.body?.dataset.ready === '1'"

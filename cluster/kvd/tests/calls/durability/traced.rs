@@ -10,8 +10,6 @@ use super::syncs::assert_all_synced;
 use crate::servers::TIMEOUT;
 use crate::strace::{self, Trace};
 
-const KVD: &str = env!("CARGO_BIN_EXE_kvd");
-
 /// A cluster of traced servers, with ids from 1.
 pub struct TracedServers {
     pub rig: rig::Servers,
@@ -52,7 +50,7 @@ impl TracedServers {
     /// Runs `kvd SUBCOMMAND FILE OPTIONS` for this cluster until it succeeds, which an election can
     /// prevent at first. Returns its trace.
     pub fn run(&self, subcommand: &str, file: &str, options: &[&str]) -> Trace {
-        let mut kvd = strace::command(KVD, &trace_file(&self.rig, subcommand));
+        let mut kvd = strace::command(&rig::program("kvd"), &trace_file(&self.rig, subcommand));
         kvd.arg(subcommand).arg(self.path(file)).args(options);
         repeat_until_success(kvd.args(["--cluster", &self.rig.members(1..=self.count)]));
         self.checked_trace(subcommand)
@@ -82,7 +80,7 @@ impl TracedServers {
     /// Makes all servers save a snapshot.
     pub fn take_snapshots(&self) {
         let address = self.rig.addresses[1].to_string();
-        let mut kv = Command::new(env!("CARGO_BIN_EXE_kv"));
+        let mut kv = Command::new(rig::program("kv"));
         repeat_until_success(kv.args(["--servers", &address, "snapshot"]));
     }
 }
@@ -90,7 +88,7 @@ impl TracedServers {
 fn spawn(rig: &rig::Servers, id: usize, count: usize) {
     let name = id.to_string();
     let data = volume(rig).join(&name);
-    let mut kvd = strace::command(KVD, &trace_file(rig, &name));
+    let mut kvd = strace::command(&rig::program("kvd"), &trace_file(rig, &name));
     kvd.args(["--id", &name, "--cluster", &rig.members(1..=count), "--data"]).arg(&data);
 
     if rig.is_new(id) {

@@ -179,7 +179,7 @@ fn chunked_responses_are_read() {
 #[test]
 fn a_reader_may_close_the_pipe() {
     let server = Server::start(Limits::default());
-    let mut kv = Command::new(env!("CARGO_BIN_EXE_kv"))
+    let mut kv = Command::new(rig::program("kv"))
         .args(["--servers", &server.address.to_string(), "status"])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

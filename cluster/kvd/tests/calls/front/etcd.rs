@@ -119,7 +119,7 @@ fn kv_reads_a_large_range_in_parts() {
     put_large_range(&mut connect(&server));
 
     let servers = server.address.to_string();
-    let output = Command::new(env!("CARGO_BIN_EXE_kv"))
+    let output = Command::new(rig::program("kv"))
         .args(["--servers", &servers, "get", "--prefix", "bulk/"])
         .output()
         .unwrap();
@@ -134,7 +134,7 @@ fn kv_reads_a_large_range_in_parts() {
 fn get_prefix_across(server: &Server, commands: &str) -> (Vec<String>, Option<i32>) {
     server.ask("FLUSHALL\r\nQUIT\r\n");
     put_large_range(&mut connect(server));
-    let mut kv = Command::new(env!("CARGO_BIN_EXE_kv"))
+    let mut kv = Command::new(rig::program("kv"))
         .args(["--servers", &server.address.to_string(), "get", "--prefix", "bulk/"])
         .stdout(Stdio::piped())
         .spawn()

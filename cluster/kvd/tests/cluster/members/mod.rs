@@ -216,7 +216,9 @@ fn a_directory_without_its_identity_is_refused_after_changes() {
 
     let members = [2, 3, 4].map(|id| servers.member_entry(id)).join(",");
     let output = Command::new("timeout")
-        .args(["10", env!("CARGO_BIN_EXE_kvd"), "--id", "2", "--cluster", &members, "--data"])
+        .arg("10")
+        .arg(rig::program("kvd"))
+        .args(["--id", "2", "--cluster", &members, "--data"])
         .arg(folder)
         .output()
         .unwrap();

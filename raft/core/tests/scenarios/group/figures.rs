@@ -6,8 +6,6 @@
 
 mod frame;
 
-use std::path::Path;
-
 use goldenscript::{Command, Context, Runner};
 use raft_core::timing::Time;
 use raft_core::types::{Index, ServerId};
@@ -20,9 +18,8 @@ use crate::show;
 
 #[test]
 fn the_figures_of_the_book_are_current() -> std::io::Result<()> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/figures/raft");
     let mut played = 0;
-    for file in std::fs::read_dir(folder)? {
+    for file in std::fs::read_dir("../../docs/figures/raft")? {
         goldenscript::run(&mut Figure::default(), file?.path())?;
         played += 1;
     }
