@@ -6,6 +6,8 @@
 #[cfg(unix)]
 mod accidents;
 mod chunks;
+#[cfg(unix)]
+mod clean;
 mod crates;
 mod endurance;
 mod exit_status;
