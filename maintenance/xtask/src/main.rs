@@ -4,6 +4,7 @@
 //! It needs a checkout, but neither the grader nor the real servers.
 
 mod bench;
+mod environment;
 mod gallery;
 mod handouts;
 mod marks;

@@ -38,6 +38,7 @@ use lab::drive::Interrupts;
 use lab::options::{jobs_or_cores, number, yes_or_no};
 use lab::play;
 
+use crate::environment::repeat_without;
 use hunt::{Budget, Suite, hunt};
 use planting::{Planted, plant, plant_own, plant_with_profile};
 use scoring::score_tests;
@@ -114,19 +115,6 @@ impl Gallery {
     }
 }
 
-/// Starts this command again without the user's settings for runs, which all tests would inherit.
-fn repeat_without_run_variables() -> Result<bool> {
-    let mut command = std::process::Command::new(std::env::current_exe()?);
-    command.args(std::env::args_os().skip(1));
-    for name in handout::RUN_VARIABLES {
-        command.env_remove(name);
-    }
-    cfg_select! {
-        unix => Err(std::os::unix::process::CommandExt::exec(&mut command).into()),
-        _ => Ok(command.status()?.success()),
-    }
-}
-
 /// Executes the command in the mode that `args` select. Returns whether its checks have passed.
 pub fn gallery(args: &Gallery) -> Result<bool> {
     let root = workspace()?;
@@ -140,8 +128,9 @@ pub fn gallery(args: &Gallery) -> Result<bool> {
         println!("{}", serde_json::to_string(&plant_for_play(names)?)?);
         return Ok(true);
     }
-    if handout::RUN_VARIABLES.iter().any(|name| std::env::var_os(name).is_some()) {
-        return repeat_without_run_variables();
+    // All tests would inherit the user's settings for runs.
+    if let Some(passed) = repeat_without(&handout::RUN_VARIABLES)? {
+        return Ok(passed);
     }
     if let Some(code) = args.mutants {
         let limit = Duration::from_secs(args.cpu);

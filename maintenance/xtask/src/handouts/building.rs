@@ -38,7 +38,7 @@ pub fn cargo_config(target: &Path, parts: &str) -> String {
     // The services on top of Raft begin with lab 4.
     let tests_only_services = !parts.starts_with(['1', '2', '3']);
     let raft = if tests_only_services { FAST_RAFT } else { "" };
-    format!("[build]\ntarget-dir = {target:?}\n{PROFILE}{raft}")
+    format!("[build]\ntarget-dir = {target:?}\nbuild-dir = {target:?}\n{PROFILE}{raft}")
 }
 
 /// What cargo has said.

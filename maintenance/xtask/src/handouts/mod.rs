@@ -39,6 +39,7 @@ use anyhow::Result;
 use handout::{Asked, Plan, Track, Wanted, write_tree};
 use lab::parts::{self, LABS, Lab, Part};
 
+use crate::environment::repeat_without;
 use crate::solutions::{self, Solution};
 use building::{Build, build, build_tests, built_twice, cargo_config};
 use part::check_tests;
@@ -53,6 +54,11 @@ const MAX_SHOWN_PROBLEMS: usize = 20;
 const ALL_PARTS: &str = "all";
 /// The lab with Put, Append and Get.
 const CLASSIC_LAB: &str = "kv3";
+
+/// These would override the folders in which the handouts are built. In a folder of the checkout,
+/// cargo would take the solved crates there for the handout's, which have the same names.
+const FOLDER_VARIABLES: [&str; 3] =
+    ["CARGO_TARGET_DIR", "CARGO_BUILD_TARGET_DIR", "CARGO_BUILD_BUILD_DIR"];
 
 #[derive(clap::Args)]
 pub struct HandoutArgs {
@@ -70,6 +76,10 @@ pub struct HandoutArgs {
 pub fn handout(args: &HandoutArgs) -> Result<bool> {
     if !args.check {
         return handout::make(&args.wanted).map(|()| true);
+    }
+
+    if let Some(passed) = repeat_without(&FOLDER_VARIABLES)? {
+        return Ok(passed);
     }
 
     let root = handout::root()?;
