@@ -134,7 +134,7 @@ fn classify(name: &str, entry: &Entry, handout: &Plan, received: &Received) -> F
     if name == "Cargo.lock" {
         return FileKind::Given;
     }
-    // Some handouts of release 0.2.0 have this file instead of a Makefile, and keep it in an update.
+    // Some handouts of release 0.2.0 have this file instead of a Makefile, and an update keeps it.
     if name == "GNUmakefile" {
         return FileKind::Given;
     }
