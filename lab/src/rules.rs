@@ -150,8 +150,8 @@ pub fn files(root: &Path) -> Option<BTreeMap<String, String>> {
         if is_rust_source(&path)
             && let Ok(source) = fs::read(&path)
         {
-            let name = path.strip_prefix(root).unwrap_or(&path).display().to_string();
-            files.insert(name.replace('\\', "/"), String::from_utf8_lossy(&source).into_owned());
+            let name = path.trim_prefix(root).display().to_string();
+            files.insert(name.replace('\\', "/"), String::from_utf8_lossy_owned(source));
         }
     }
     Some(files)

@@ -90,7 +90,7 @@ fn create_elsewhere(name: &str, from: Option<&str>, is_timed: bool) -> Result<()
 fn write_service(folder: &Path, name: &str, root: &Path, template: &Template) -> Result<()> {
     // With an empty name, `folder` is the parent folder. The next check has the better message.
     if !name.is_empty() && folder.exists() {
-        bail!("{} already exists", folder.strip_prefix(root).unwrap_or(folder).display());
+        bail!("{} already exists", folder.trim_prefix(root).display());
     }
     if let Err(problem) = name::check(name, root, template) {
         // The user has typed `NAME=votes` after make, but only `votes` after `lab`.

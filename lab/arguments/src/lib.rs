@@ -195,7 +195,7 @@ impl Variable {
     /// instead of the plural or the reverse.
     fn misspelling(&self, command: &Command) -> Option<String> {
         let name = capitals(&self.name);
-        let singular = name.strip_suffix('S').unwrap_or(&name).to_owned();
+        let singular = name.trim_suffix('S').to_owned();
         let plural = format!("{name}S");
         for name in [name, plural, singular] {
             let meant = Variable { name, value: self.value.clone() };

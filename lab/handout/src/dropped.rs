@@ -97,7 +97,7 @@ impl Dropped {
             // A package is a key, as in `kvd.workspace = true`. A member is an element of an array
             // on a line of its own, as in `"cluster/kvd",`.
             let key = line.split(['.', ' ']).next().unwrap_or_default();
-            let element = line.strip_prefix('"').and_then(|rest| rest.strip_suffix("\","));
+            let element = line.strip_circumfix('"', "\",");
             let is_dropped_package = lists_packages && self.packages.contains(key);
             let is_dropped_member = element.is_some_and(|folder| self.members.contains(folder));
             if is_dropped_package || is_dropped_member {
@@ -112,7 +112,7 @@ impl Dropped {
 
 /// The name in a line such as `pub mod name;`.
 pub(crate) fn declared_module(line: &str) -> Option<&str> {
-    without_visibility(line).strip_prefix("mod ")?.strip_suffix(';')
+    without_visibility(line).strip_circumfix("mod ", ';')
 }
 
 fn dropped_modules(tracked: &[String], shipped: &BTreeMap<String, String>) -> BTreeSet<String> {

@@ -140,5 +140,5 @@ impl EntryParser {
 
 /// The line of code after a `-` or `+`. The first space belongs to the sign, and others indent it.
 fn code_line(after_sign: &str) -> String {
-    format!("{}\n", after_sign.strip_prefix(' ').unwrap_or(after_sign))
+    format!("{}\n", after_sign.trim_prefix(' '))
 }

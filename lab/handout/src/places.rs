@@ -43,7 +43,7 @@ enum Pattern<'a> {
 impl<'a> Pattern<'a> {
     /// Interprets a `-` line of a cut for `file`, whose lines are in `source`.
     fn parse(line: &'a str, file: &str, source: &Source<'_>) -> Result<Pattern<'a>> {
-        if let Some(name) = line.trim().strip_prefix('<').and_then(|rest| rest.strip_suffix('>')) {
+        if let Some(name) = line.trim().strip_circumfix('<', '>') {
             return Pattern::look_up(name, source);
         }
         ensure!(

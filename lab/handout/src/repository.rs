@@ -52,7 +52,7 @@ pub(crate) fn run(mut command: Command, folder: &Path, args: &[&str]) -> Result<
         let text = [output.stdout, output.stderr].concat();
         bail!("git {}: {}", args[0], String::from_utf8_lossy(&text).trim());
     }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(output.stdout))
 }
 
 /// Makes the folder a repository with one commit.

@@ -155,7 +155,7 @@ impl Scanner<'_> {
         let tokens = Vec::from_iter(stream.clone());
         // Two words in a row are taken for a sentence that only mentions a path.
         let is_prose = tokens
-            .windows(2)
+            .array_windows()
             .any(|pair| matches!(pair, [TokenTree::Ident(_), TokenTree::Ident(_)]));
         if is_prose {
             return;

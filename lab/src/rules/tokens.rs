@@ -51,7 +51,7 @@ pub(super) fn find_punct(tokens: &[TokenTree], sign: char) -> Option<usize> {
 /// An identifier without its raw prefix: `io` for `r#io`.
 pub(super) fn plain_name(ident: &Ident) -> String {
     let name = ident.to_string();
-    name.strip_prefix("r#").map(str::to_owned).unwrap_or(name)
+    name.trim_prefix("r#").to_owned()
 }
 
 pub(super) fn tokens_in(group: &Group) -> Vec<TokenTree> {

@@ -127,7 +127,7 @@ fn list_installed_programs() -> Result<String> {
     }
 
     let output = list.output().context("cannot start cargo")?;
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(output.stdout))
 }
 
 /// The place from which cargo has installed `lab`, in the output of `cargo install --list`:

@@ -45,7 +45,8 @@ pub fn determinism(args: &Sweep, other_profile: Option<&str>) -> Result<Checked>
 
     let interrupts = Interrupts::catch()?;
     let mut comparison = Comparison::new(tests.len() as u64 * args.seeds);
-    let plan = Plan { tests: &tests, seeds: (args.first, end_seed), twice: true, ..args.plan() };
+    let plan =
+        Plan { tests: &tests, seeds: (args.first..end_seed).into(), twice: true, ..args.plan() };
     let mut end = drive(&plan, &interrupts, &mut comparison)?;
     if end == End::Complete {
         let third_runs = Plan { tests: &other_build, twice: false, ..plan };

@@ -43,8 +43,7 @@ impl Source {
 
     fn own_seeds(&self) -> Range<u64> {
         let sweep = self.sweep_seeds();
-        let (first, end) = self.slice().seeds(sweep.start, sweep.end - sweep.start);
-        first..end
+        self.slice().seeds(sweep.start, sweep.end - sweep.start).into()
     }
 
     /// The number of the slice that has this seed of the sweep.

@@ -11,8 +11,8 @@
 //! New seeds are tried in *turns*, in each of which one test has all workers.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::path::PathBuf;
+use std::range::Range;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -132,7 +132,7 @@ impl Search {
                 .find(|test| test.package == failure.package && test.name() == failure.test);
             let Some(test) = test else { continue };
 
-            let (turn, end) = self.run_turn(test, failure.seed..failure.seed + 1)?;
+            let (turn, end) = self.run_turn(test, (failure.seed..failure.seed + 1).into())?;
             if end != End::Complete {
                 return Ok(end);
             }
@@ -204,7 +204,7 @@ impl Search {
     fn run_turn(&self, test: &Test, seeds: Range<u64>) -> Result<(Turn, End)> {
         let plan = Plan {
             tests: std::slice::from_ref(test),
-            seeds: (seeds.start, seeds.end),
+            seeds,
             jobs: self.jobs,
             time: Some(self.time_limit.saturating_sub(self.started_at.elapsed())),
             patience: SILENCE_TIMEOUT,
@@ -259,7 +259,7 @@ impl Candidate {
         }
         let first = self.next_seed;
         self.next_seed = first.saturating_add(count);
-        first..self.next_seed
+        Range { start: first, end: self.next_seed }
     }
 
     /// Adds the cost of a turn. It counts as at least its `wall_time`, because a run that crashes

@@ -1,5 +1,6 @@
 //! `PART=2/8`: the seeds of a sweep that one of several machines runs.
 
+use std::range::Range;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
@@ -12,14 +13,14 @@ pub struct SeedSlice {
 }
 
 impl SeedSlice {
-    /// The seeds of this slice, as a half-open range, out of `count` seeds starting at `first`. The
-    /// slices are adjacent and cover all seeds, and their sizes differ by at most one.
-    pub fn seeds(self, first: u64, count: u64) -> (u64, u64) {
+    /// The seeds of this slice, out of `count` seeds starting at `first`. The slices are adjacent
+    /// and cover all seeds, and their sizes differ by at most one.
+    pub fn seeds(self, first: u64, count: u64) -> Range<u64> {
         let bound = |part: u64| {
             let offset = u128::from(count) * u128::from(part) / u128::from(self.of);
             first + u64::try_from(offset).expect("not more than count")
         };
-        (bound(self.number - 1), bound(self.number))
+        Range { start: bound(self.number - 1), end: bound(self.number) }
     }
 }
 

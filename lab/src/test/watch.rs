@@ -43,7 +43,7 @@ pub fn watch(arguments: Vec<OsString>) -> Result<()> {
         }
 
         let file = latest.map(|change| change.path).unwrap_or_default();
-        println!("\n──── {}", file.strip_prefix(&root).unwrap_or(&file).display());
+        println!("\n──── {}", file.trim_prefix(&root).display());
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
-use std::ops::Range;
+use std::range::Range;
 
 /// The target duration of a chunk, in seconds of wall-clock time.
 const TARGET_SECONDS: f64 = 1.0;
@@ -45,21 +45,15 @@ struct Queue {
 pub struct Chunk {
     /// The index of the test in the sweep.
     pub test: usize,
-    /// The seeds, as a half-open range.
-    pub seeds: (u64, u64),
+    pub seeds: Range<u64>,
 }
 
 impl Chunks {
-    /// The half-open range of seeds `seeds.0..seeds.1`, for each of `tests` tests.
-    pub fn new(tests: usize, seeds: (u64, u64)) -> Chunks {
-        let (first, end) = seeds;
+    /// These `seeds`, for each of `tests` tests.
+    pub fn new(tests: usize, seeds: Range<u64>) -> Chunks {
         let queue = || Queue {
-            unassigned: if first < end {
-                std::iter::once(first..end).collect()
-            } else {
-                VecDeque::new()
-            },
-            total_seeds: end - first,
+            unassigned: if seeds.is_empty() { VecDeque::new() } else { [seeds].into() },
+            total_seeds: seeds.end - seeds.start,
             last_chunk_size: 0,
             runs: 0,
             wall_s: 0.0,
@@ -81,16 +75,15 @@ impl Chunks {
         let range = queue.unassigned.pop_front()?;
         let end = range.end.min(range.start.saturating_add(size));
         if end < range.end {
-            queue.unassigned.push_front(end..range.end);
+            queue.unassigned.push_front(Range { start: end, ..range });
         }
-        Some(Chunk { test, seeds: (range.start, end) })
+        Some(Chunk { test, seeds: Range { end, ..range } })
     }
 
     /// Returns seeds that a worker has not run.
-    pub fn put_back(&mut self, test: usize, seeds: (u64, u64)) {
-        let (first, end) = seeds;
-        if first < end {
-            self.tests[test].unassigned.push_front(first..end);
+    pub fn put_back(&mut self, test: usize, seeds: Range<u64>) {
+        if !seeds.is_empty() {
+            self.tests[test].unassigned.push_front(seeds);
         }
     }
 

@@ -11,6 +11,7 @@
 
 use std::collections::BTreeMap;
 use std::process::ExitStatus;
+use std::range::Range;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -35,8 +36,7 @@ const DETAIL_LINES: usize = 10;
 #[derive(Default)]
 pub struct Plan<'a> {
     pub tests: &'a [Test],
-    /// The seeds, as a half-open range.
-    pub seeds: (u64, u64),
+    pub seeds: Range<u64>,
     /// The number of concurrent workers.
     pub jobs: usize,
     /// Make each run twice and compare the two.
@@ -53,7 +53,7 @@ pub struct Plan<'a> {
 impl Plan<'_> {
     /// The environment variables that tell a worker to run `chunk`.
     fn worker_variables(&self, chunk: Chunk) -> Vec<(&'static str, String)> {
-        let (first, end) = chunk.seeds;
+        let Range { start: first, end } = chunk.seeds;
         let mut variables = vec![
             ("LAB_WORKER", if self.twice { "twice" } else { "once" }.to_owned()),
             ("LAB_BACKEND", self.backend.to_string()),
@@ -186,7 +186,7 @@ impl Pool<'_> {
                 break;
             };
 
-            let (first, _) = chunk.seeds;
+            let first = chunk.seeds.start;
             let mut variables = plan.worker_variables(chunk);
             variables.push((MemoryLimit::VARIABLE, share_mb.to_string()));
             let test = &plan.tests[chunk.test];
@@ -253,7 +253,7 @@ impl Pool<'_> {
         let Some(assignment) = self.workers.remove(&number) else { return Ok(()) };
         let Assignment { worker, chunk, running_seed, next_seed, timed_out, .. } = assignment;
         let test = &self.plan.tests[chunk.test];
-        let (first, end) = chunk.seeds;
+        let Range { start: first, end } = chunk.seeds;
         let (status, stderr) = worker.wait()?;
 
         if let Some(seed) = running_seed
@@ -268,17 +268,17 @@ impl Pool<'_> {
                     seed,
                     failed_outcome(kind, report.headline(), vec![report.hint()]),
                 );
-                self.chunks.put_back(chunk.test, (seed + 1, end));
+                self.chunks.put_back(chunk.test, Range { start: seed + 1, end });
             } else {
-                self.chunks.put_back(chunk.test, (seed, end));
+                self.chunks.put_back(chunk.test, Range { start: seed, end });
             }
         } else if let Some(seed) = running_seed {
             listener.run(test, seed, self.crash_outcome(status, &stderr, timed_out));
-            self.chunks.put_back(chunk.test, (seed + 1, end));
+            self.chunks.put_back(chunk.test, Range { start: seed + 1, end });
         } else if next_seed > first {
             // Seeds remain if the worker has exited after a run that it could not clean up, such as
             // one with a task that never yields.
-            self.chunks.put_back(chunk.test, (next_seed, end));
+            self.chunks.put_back(chunk.test, Range { start: next_seed, end });
         } else {
             // No run has started, so further seeds would end in the same way.
             self.chunks.give_up(chunk.test);

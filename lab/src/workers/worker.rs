@@ -182,14 +182,12 @@ pub(crate) fn describe_exit(status: ExitStatus) -> String {
     }
 }
 
-#[cfg(unix)]
+#[cfg_attr(not(unix), expect(unused_variables))]
 fn signal_of(status: ExitStatus) -> Option<i32> {
-    std::os::unix::process::ExitStatusExt::signal(&status)
-}
-
-#[cfg(not(unix))]
-fn signal_of(_status: ExitStatus) -> Option<i32> {
-    None
+    cfg_select! {
+        unix => std::os::unix::process::ExitStatusExt::signal(&status),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -1,20 +1,12 @@
-//! How a sweep divides its seeds into chunks, each of which one worker process runs. Seeds are
-//! given as half-open ranges.
-
-use std::ops::Range;
+//! How a sweep divides its seeds into chunks, each of which one worker process runs.
 
 use lab::chunks::{Chunk, Chunks};
-
-fn seeds(chunk: &Chunk) -> Range<u64> {
-    let (first, end) = chunk.seeds;
-    first..end
-}
 
 /// Takes all chunks like a single worker, on which every run takes the same time.
 fn drain(mut chunks: Chunks, seconds_per_run: f64) -> Vec<Chunk> {
     let mut taken = Vec::new();
     while let Some(chunk) = chunks.take() {
-        for _ in seeds(&chunk) {
+        for _ in chunk.seeds {
             chunks.took(chunk.test, seconds_per_run);
         }
         taken.push(chunk);
@@ -24,15 +16,15 @@ fn drain(mut chunks: Chunks, seconds_per_run: f64) -> Vec<Chunk> {
 
 /// The sizes of the chunks in a sweep of one test.
 fn chunk_sizes(seed_count: u64, seconds_per_run: f64) -> Vec<usize> {
-    let chunks = drain(Chunks::new(1, (1, 1 + seed_count)), seconds_per_run);
-    chunks.iter().map(|chunk| seeds(chunk).count()).collect()
+    let chunks = drain(Chunks::new(1, (1..1 + seed_count).into()), seconds_per_run);
+    chunks.iter().map(|chunk| chunk.seeds.iter().count()).collect()
 }
 
 #[test]
 fn every_seed_is_handed_out_once() {
-    let mut runs: Vec<(usize, u64)> = drain(Chunks::new(3, (10, 510)), 0.001)
+    let mut runs: Vec<(usize, u64)> = drain(Chunks::new(3, (10..510).into()), 0.001)
         .iter()
-        .flat_map(|chunk| seeds(chunk).map(|seed| (chunk.test, seed)))
+        .flat_map(|chunk| chunk.seeds.iter().map(|seed| (chunk.test, seed)))
         .collect();
     runs.sort_unstable();
 
@@ -43,7 +35,7 @@ fn every_seed_is_handed_out_once() {
 
 #[test]
 fn an_empty_range_has_no_chunks() {
-    assert!(Chunks::new(2, (7, 7)).take().is_none());
+    assert!(Chunks::new(2, (7..7).into()).take().is_none());
 }
 
 /// The first chunk has two seeds, and each further one at most eight times as many as the last.
@@ -64,16 +56,16 @@ fn a_quick_test_needs_few_processes() {
 
 #[test]
 fn tests_advance_evenly_and_returned_seeds_come_first() {
-    let mut chunks = Chunks::new(2, (1, 101));
+    let mut chunks = Chunks::new(2, (1..101).into());
     let first = chunks.take().unwrap();
     let second = chunks.take().unwrap();
     assert_eq!((first.test, second.test), (0, 1));
 
     // The worker of test 0 crashes under its first seed, and test 1 is abandoned.
-    chunks.put_back(0, (2, 3));
+    chunks.put_back(0, (2..3).into());
     chunks.give_up(1);
-    assert_eq!(chunks.take().unwrap(), Chunk { test: 0, seeds: (2, 3) });
-    assert_eq!(chunks.take().unwrap(), Chunk { test: 0, seeds: (3, 5) });
+    assert_eq!(chunks.take().unwrap(), Chunk { test: 0, seeds: (2..3).into() });
+    assert_eq!(chunks.take().unwrap(), Chunk { test: 0, seeds: (3..5).into() });
 
     // The 96 seeds from 5 to 100 remain.
     chunks.took(0, 0.5);

@@ -8,10 +8,10 @@ fn seed_slices_cover_each_seed_once() {
     for (first, count, of) in [(1, 1000, 8), (5, 7, 3), (1, 3, 8), (0, u64::MAX, 7)] {
         let mut next = first;
         for number in 1..=of {
-            let (from, to) = SeedSlice { number, of }.seeds(first, count);
-            assert_eq!(from, next);
-            assert!((count / of..=count / of + 1).contains(&(to - from)));
-            next = to;
+            let seeds = SeedSlice { number, of }.seeds(first, count);
+            assert_eq!(seeds.start, next);
+            assert!((count / of..=count / of + 1).contains(&(seeds.end - seeds.start)));
+            next = seeds.end;
         }
         assert_eq!(next, first + count);
     }

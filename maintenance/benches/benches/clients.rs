@@ -79,7 +79,7 @@ impl Load {
 
     /// Like [`run`](Load::run), but in the simulator, so the result is in virtual time.
     fn simulate(self) -> Duration {
-        let config = labrt::sim::Config::new(1).time_limit(Duration::from_secs(3600));
+        let config = labrt::sim::Config::new(1).time_limit(Duration::from_hours(1));
         labrt::sim::run(config, move || self.run()).result.expect("a run without faults")
     }
 

@@ -37,7 +37,7 @@ fn make_puts(clerk: &Clerk, first_version: u64) {
 
 /// Runs a whole simulation, which starts a cluster and makes the Puts.
 fn simulate_puts() {
-    let config = labrt::sim::Config::new(1).time_limit(Duration::from_secs(600));
+    let config = labrt::sim::Config::new(1).time_limit(Duration::from_mins(10));
     let run = labrt::sim::run(config, || {
         let (cluster, clerk) = start_cluster();
         make_puts(&clerk, 0);

@@ -17,7 +17,7 @@ use runner::protocol::RunRecord;
 const MAX_RUNS_PER_HIT: u64 = 5;
 
 /// A run that is silent for this long has failed.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
+const SILENCE_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// A test, the coverage point that it is meant to reach, and the counts of its runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -112,7 +112,7 @@ pub fn check(seeds: u64, jobs: usize) -> Result<bool> {
 
     let tests = build_tests(&targets, seeds, &path)?;
 
-    let seeds = (1, seeds + 1);
+    let seeds = (1..seeds + 1).into();
     let plan = Plan { tests: &tests, seeds, jobs, patience: SILENCE_TIMEOUT, ..Plan::default() };
     let mut reached = Reached { targets, known: BTreeSet::new() };
     if drive(&plan, &Interrupts::catch()?, &mut reached)? != End::Complete {

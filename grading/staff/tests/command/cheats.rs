@@ -100,7 +100,7 @@ cheats! {
         }
     }
 
-    sleeps: Fails(&["runaway", "no answer"]) => { std::thread::sleep(Duration::from_secs(3600)) }
+    sleeps: Fails(&["runaway", "no answer"]) => { std::thread::sleep(Duration::from_hours(1)) }
 
     takes_8_gb: Fails(&["memory"]) => {
         assert!(std::hint::black_box(vec![1_u8; 8 << 30]).len() > 1);

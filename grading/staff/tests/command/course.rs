@@ -119,7 +119,7 @@ impl Course {
     pub fn command(&self, words: &str) -> Command {
         let mut command = command(&["grade"]);
         for word in words.split_whitespace() {
-            match word.strip_prefix("@/").and_then(|name| name.strip_suffix("/*")) {
+            match word.strip_circumfix("@/", "/*") {
                 Some(folder) => command.args(entries(&self.path(folder))),
                 None => command.arg(word.replace("@/", &self.path("").display().to_string())),
             };

@@ -110,6 +110,6 @@ fn uncomment(line: &str) -> String {
     let code = code.strip_prefix("//").or_else(|| code.strip_prefix('#')).unwrap_or(code);
     match code.trim_end() {
         "" => "\n".to_owned(),
-        _ => format!("{indent}{}\n", code.strip_prefix(' ').unwrap_or(code)),
+        _ => format!("{indent}{}\n", code.trim_prefix(' ')),
     }
 }

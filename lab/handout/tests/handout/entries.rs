@@ -80,7 +80,7 @@ impl Project {
         if output.status.success() {
             Ok(out)
         } else {
-            Err(String::from_utf8_lossy(&output.stderr).into_owned())
+            Err(String::from_utf8_lossy_owned(output.stderr))
         }
     }
 }

@@ -48,7 +48,7 @@ impl Repository {
         let output = git::isolated("git").args(arguments).current_dir(&self.folder).output();
         let output = output.unwrap();
         assert!(output.status.success(), "git {arguments:?}: {output:?}");
-        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+        String::from_utf8_lossy_owned([output.stdout, output.stderr].concat())
     }
 
     fn commit_all(&self, identity: &[&str], options: &[&str]) {
@@ -91,7 +91,7 @@ impl Repository {
 fn run(command: &mut Command) -> String {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{command:?}: {output:?}");
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    String::from_utf8_lossy_owned(output.stdout)
 }
 
 /// Fails if the sources have changed so that a rule in `lab/handout/data/*.cuts` no longer applies.

@@ -21,7 +21,7 @@ fn declared_modules(source: &str) -> impl Iterator<Item = &str> {
         .zip(source.lines().skip(1))
         .filter(|(previous, _)| !previous.starts_with("#[path"))
         .map(|(_, line)| line.trim_start_matches("pub(crate) ").trim_start_matches("pub "))
-        .filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'))
+        .filter_map(|line| line.strip_circumfix("mod ", ';'))
 }
 
 /// Whether the handout has the module `name` that the file `parent` declares.

@@ -3,6 +3,7 @@
 //! `POST /run` runs a test under the schedule in its body. Here that is one of the tests in
 //! [`crate::misbehaving`], which go wrong as their names say under [`bad_seeds`].
 
+use std::assert_matches;
 use std::fs;
 
 use serde_json::{Value, json};
@@ -107,7 +108,7 @@ fn unknown_paths_and_bad_bodies_are_refused() {
 
     // The server stops reading at its limit, so the connection may break before the answer arrives.
     let oversized = format!(r#"{{"seed":1,"fails":"{}"}}"#, "x".repeat(2 * 1024 * 1024));
-    assert!(matches!(status("POST /save", &oversized), None | UNPROCESSABLE));
+    assert_matches!(status("POST /save", &oversized), None | UNPROCESSABLE);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use super::lab_with_same_build;
 use crate::this_binary;
 
 /// This is long, because `lab play` may have to build the tests first.
-const START_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+const START_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// The process `lab play`, which ends when this value is dropped.
 pub struct Server {

@@ -9,6 +9,7 @@
 
 mod suite;
 
+use std::range::Range;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -61,7 +62,7 @@ pub fn hunt(
     // catches the bug. The passes cover the seeds 1..2, 2..6, 6..18, and so on.
     let mut pass = 1..2;
     while pass.start <= budget.seeds && !search.is_enough() {
-        let seeds = (pass.start, pass.end.min(budget.seeds + 1));
+        let seeds = Range { start: pass.start, end: pass.end.min(budget.seeds + 1) };
         if search.run_rounds(&rounds, seeds, budget.jobs, interrupts)? == End::Interrupted {
             return Ok(None);
         }
@@ -91,7 +92,9 @@ pub fn seeds_that_miss(
     let mut missing_seeds = Vec::new();
     for seed in 1..=SAFETY_SEEDS {
         let mut search = Search { max_cpu_s: f64::INFINITY, ..Search::default() };
-        if search.run_rounds(&rounds, (seed, seed + 1), jobs, interrupts)? == End::Interrupted {
+        if search.run_rounds(&rounds, (seed..seed + 1).into(), jobs, interrupts)?
+            == End::Interrupted
+        {
             return Ok(None);
         }
         if search.caught.is_none() {
@@ -119,11 +122,11 @@ struct Search {
 }
 
 impl Search {
-    /// Runs one round after the other under this half-open range of seeds, until the search ends.
+    /// Runs one round after the other under these seeds, until the search ends.
     fn run_rounds(
         &mut self,
         rounds: &[Round],
-        seeds: (u64, u64),
+        seeds: Range<u64>,
         jobs: usize,
         interrupts: &Interrupts,
     ) -> Result<End> {

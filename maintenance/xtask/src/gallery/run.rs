@@ -14,7 +14,7 @@ use runner::Failed;
 use runner::protocol::Line;
 
 /// A test that runs on its own is killed after this time.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
+const REPORT_TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The name and the value of an environment variable.

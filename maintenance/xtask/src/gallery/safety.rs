@@ -139,7 +139,7 @@ impl Search {
     fn run(&self, test: &Test, seed: u64, interrupts: &Interrupts) -> Result<Option<Failure>> {
         let plan = Plan {
             tests: std::slice::from_ref(test),
-            seeds: (seed, seed + 1),
+            seeds: (seed..seed + 1).into(),
             jobs: 1,
             patience: SILENCE_TIMEOUT,
             variables: vec![(VARIABLE, self.switch.to_string())],

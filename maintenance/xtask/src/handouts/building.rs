@@ -50,7 +50,7 @@ pub enum Build {
 /// Runs cargo in the current folder.
 pub fn build(arguments: &[&str]) -> Result<Build> {
     let built = cargo().args(arguments).output().context("cannot start cargo")?;
-    let text = String::from_utf8_lossy(&built.stderr).into_owned();
+    let text = String::from_utf8_lossy_owned(built.stderr);
     if !built.status.success() {
         return Ok(Build::Failed { errors: text });
     }

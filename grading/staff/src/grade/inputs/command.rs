@@ -115,7 +115,7 @@ fn upload_words(paths: &BTreeSet<String>) -> Vec<String> {
 fn path_word(path: impl AsRef<Path>) -> String {
     let path = path.as_ref();
     let here = std::env::current_dir().unwrap_or_default();
-    let mut text = path.strip_prefix(here).unwrap_or(path).display().to_string();
+    let mut text = path.trim_prefix(here).display().to_string();
     if text.is_empty() || text.starts_with('-') {
         text.insert_str(0, "./");
     }

@@ -207,8 +207,7 @@ fn moodle_seconds(status: &str) -> Option<u64> {
     let words: Vec<&str> = before_late.split_whitespace().collect();
     let units = [("day", DAY), ("hour", HOUR), ("min", MINUTE), ("sec", 1)];
 
-    let terms = words.windows(2).filter_map(|pair| {
-        let [number, unit] = pair else { return None };
+    let terms = words.array_windows().filter_map(|[number, unit]| {
         let (_, unit_s) = units.iter().find(|(name, _)| unit.starts_with(name))?;
         Some(u64::from(number.parse::<u32>().ok()?) * unit_s)
     });

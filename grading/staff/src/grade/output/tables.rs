@@ -41,7 +41,7 @@ impl Tables {
     }
 
     fn relative_path(&self, path: &Path) -> String {
-        path.strip_prefix(&self.folder).unwrap_or(path).display().to_string()
+        path.trim_prefix(&self.folder).display().to_string()
     }
 
     /// Remembers that we have written a table with these bytes.

@@ -17,7 +17,7 @@ use super::roster::Roster;
 use crate::grade::scoring::session;
 
 /// The time that one clone may take.
-const CLONE_TIMEOUT: Duration = Duration::from_secs(300);
+const CLONE_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Clones each repository to `folder/KEY.git`. A failed clone affects only that student, and leaves
 /// an older copy in place.

@@ -143,7 +143,7 @@ impl Task<'_> {
     /// A folder of a grading, relative to that of the student.
     fn relative_folder(&self, folder: &Path) -> String {
         let student = self.args.out.join(self.name);
-        folder.strip_prefix(student).unwrap_or(folder).display().to_string()
+        folder.trim_prefix(student).display().to_string()
     }
 }
 

@@ -240,7 +240,7 @@ impl Repository {
                 problem.trim()
             );
         }
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        Ok(String::from_utf8_lossy_owned(output.stdout))
     }
 
     /// Runs git in the clone.

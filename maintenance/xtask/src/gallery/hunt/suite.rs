@@ -23,7 +23,7 @@ const QUICK_S: f64 = 0.1;
 /// for the others.
 const MAX_RUN_S: f64 = 1.0;
 /// A run without a bug has failed if it is silent for this long.
-const MEASURE_TIMEOUT: Duration = Duration::from_secs(60);
+const MEASURE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Tests that run together, in the same environment.
 pub struct Round {
@@ -150,7 +150,7 @@ fn run_once(
 ) -> Result<Option<Runs>> {
     let plan = Plan {
         tests,
-        seeds: (1, 2),
+        seeds: (1..2).into(),
         jobs,
         patience: MEASURE_TIMEOUT,
         variables,

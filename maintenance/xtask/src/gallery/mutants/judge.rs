@@ -175,7 +175,7 @@ fn run_once(test: &Test, variable: Variable, interrupts: &Interrupts) -> Result<
     let tests = std::slice::from_ref(test);
     let plan = Plan {
         tests,
-        seeds: (1, 2),
+        seeds: (1..2).into(),
         jobs: 1,
         patience: SILENCE_TIMEOUT,
         variables,
