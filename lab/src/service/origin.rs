@@ -47,7 +47,10 @@ impl Origin {
         let is_root = |folder: &&Path| folder.join("services").is_dir();
         match folder.ancestors().find(is_root) {
             Some(root) => Ok(Origin::Folder(root.to_path_buf())),
-            None => bail!("--from {}: this folder does not contain the labs", folder.display()),
+            None => bail!(
+                "--from {}: this folder does not contain the labs with their services/",
+                folder.display()
+            ),
         }
     }
 
@@ -124,7 +127,7 @@ fn list_installed_programs() -> Result<String> {
     }
 
     let output = list.output().context("cannot start cargo")?;
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(output.stdout))
 }
 
 /// The place from which cargo has installed `lab`, in the output of `cargo install --list`:

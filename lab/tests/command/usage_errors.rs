@@ -80,7 +80,7 @@ fn a_missing_program_is_named() {
     let lab = folder.join("lab");
     // A child of another test could inherit a file that this process writes, and Linux does not
     // execute a file that is open for writing. So another process makes the copy.
-    let copied = Command::new("install").arg(env!("CARGO_BIN_EXE_lab")).arg(&lab).status();
+    let copied = Command::new("install").arg(rig::program("lab")).arg(&lab).status();
     assert!(copied.unwrap().success());
 
     for (command, program) in [("grade", "staff"), ("explore", "lab-explore")] {
@@ -91,6 +91,21 @@ fn a_missing_program_is_named() {
         assert!(text(&output).ends_with(&advice), "{}", text(&output));
     }
     std::fs::remove_dir_all(folder).unwrap();
+}
+
+#[test]
+fn a_command_names_the_deleted_folder_that_it_needs() {
+    let course = tempfile::tempdir().unwrap();
+    for file in ["lab/handout/Cargo.toml", "lab/src/parts.rs"] {
+        let path = course.path().join(file);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, "").unwrap();
+    }
+
+    for (arguments, folder) in [(&["grade"][..], "grading"), (&["new-service", "a"], "services")] {
+        let output = from_shell(arguments).current_dir(course.path()).output().unwrap();
+        super::assert_result(&output, ERROR, &format!("needs the folder {folder}/"));
+    }
 }
 
 /// None of these mistakes starts a build, and the advice leads to a command that works.

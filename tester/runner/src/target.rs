@@ -3,9 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-/// Either file marks a target directory. Cargo writes the first only into a directory that it
-/// creates itself, so a mounted volume or a directory made with `mkdir` has only the second.
-const MARKER_FILES: [&str; 2] = ["CACHEDIR.TAG", ".rustc_info.json"];
+use crate::cargo_paths::is_marked;
 
 /// The directory of one run: `target/lab/<test>-<run>`, where `run` is its seed or `threads`.
 #[must_use]
@@ -36,17 +34,13 @@ pub fn runs_folder() -> PathBuf {
 /// The target directory that contains a program. With `cargo build --target`, cargo also marks the
 /// subdirectory for that platform, so the outer one has to be chosen.
 fn target_of(program: &Path) -> Option<PathBuf> {
-    let inner = program.ancestors().find(|folder| is_target_dir(folder))?;
-    inner.ancestors().take_while(|folder| is_target_dir(folder)).last().map(Path::to_path_buf)
+    let inner = program.ancestors().find(|folder| is_marked(folder))?;
+    inner.ancestors().take_while(|folder| is_marked(folder)).last().map(Path::to_path_buf)
 }
 
 fn target_above_current_dir() -> Option<PathBuf> {
     let current_dir = std::env::current_dir().ok()?;
-    current_dir.ancestors().map(|folder| folder.join("target")).find(|folder| is_target_dir(folder))
-}
-
-fn is_target_dir(folder: &Path) -> bool {
-    MARKER_FILES.iter().any(|marker| folder.join(marker).is_file())
+    current_dir.ancestors().map(|folder| folder.join("target")).find(|folder| is_marked(folder))
 }
 
 /// How the command `lab` is started here: `cargo lab` in the workspace that has it, and `lab`
@@ -75,7 +69,7 @@ pub(crate) fn has_makefile() -> bool {
     let here = std::env::current_dir().unwrap_or_default();
     let workspace = here.ancestors().find(|folder| folder.join("Cargo.lock").is_file());
     // Any project may have a Makefile, so look for a file that only the full workspace has.
-    workspace.is_some_and(|root| root.join("grading/staff/Cargo.toml").is_file())
+    workspace.is_some_and(|root| root.join("lab/handout/Cargo.toml").is_file())
 }
 
 /// Whether this relative path names a file in the current directory or in one of its parents.

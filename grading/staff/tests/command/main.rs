@@ -1,4 +1,4 @@
-//! Tests that run the staff's commands, above all `lab grade`, as real processes.
+//! Tests that run `lab grade` as a real process.
 //!
 //! `course` and `repository` are their fixtures. This program also plays a dishonest submission:
 //! the module `grade` has the grader run the tests in `cheats`.
@@ -62,7 +62,7 @@ use std::process::{Command, Output};
 /// `lab <arguments>`, without the settings that this process may have inherited.
 #[cfg(unix)]
 fn command(arguments: &[&str]) -> Command {
-    let mut command = environment::isolated(env!("CARGO_BIN_EXE_staff"));
+    let mut command = environment::isolated(runner::cargo_paths::program("staff"));
     command.args(arguments);
     command
 }

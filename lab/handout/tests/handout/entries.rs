@@ -74,13 +74,13 @@ impl Project {
     /// Runs `cargo handout` with `options` and the folder `name`. Returns that, or else the error.
     fn handout(&self, options: &str, name: &str) -> Result<PathBuf, String> {
         let out = self.folder.path().join(name);
-        let mut command = git::isolated(env!("CARGO_BIN_EXE_handout"));
+        let mut command = git::isolated(rig::program("handout"));
         command.current_dir(self.root()).args(options.split(' ')).arg(&out);
         let output = command.output().unwrap();
         if output.status.success() {
             Ok(out)
         } else {
-            Err(String::from_utf8_lossy(&output.stderr).into_owned())
+            Err(String::from_utf8_lossy_owned(output.stderr))
         }
     }
 }
