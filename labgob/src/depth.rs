@@ -7,6 +7,7 @@
 //! On targets that cannot switch stacks, such as wasm32, it stays on the caller's.
 
 use std::cell::Cell;
+use std::mem::DropGuard;
 
 use crate::MAX_DEPTH;
 
@@ -43,18 +44,7 @@ pub(crate) fn limit() -> usize {
 /// rsm needs it to upgrade a state that has become too deep for a snapshot.
 #[doc(hidden)]
 pub fn with_max_depth<R>(levels: usize, body: impl FnOnce() -> R) -> R {
-    /// Restores the limit when `body` returns or panics.
-    struct LimitGuard {
-        previous_limit: usize,
-    }
-
-    impl Drop for LimitGuard {
-        fn drop(&mut self) {
-            DEPTH_LIMIT.set(self.previous_limit);
-        }
-    }
-
-    let _guard = LimitGuard { previous_limit: DEPTH_LIMIT.replace(levels) };
+    let _restore = DropGuard::new(DEPTH_LIMIT.replace(levels), |limit| DEPTH_LIMIT.set(limit));
     body()
 }
 
@@ -104,19 +94,10 @@ impl StackUse {
     }
 }
 
-/// Compiles the first group of items on the targets that meet the condition, and the second group
-/// on all others. This saves repeating the long condition below for each item.
-macro_rules! if_target {
-    (#[cfg($condition:meta)] { $($then:item)* } else { $($otherwise:item)* }) => {
-        $(#[cfg($condition)] $then)*
-        $(#[cfg(not($condition))] $otherwise)*
-    };
-}
-
 // These are the targets that corosensei, the crate that switches stacks, supports. `Cargo.toml`
 // has the same condition.
-if_target! {
-    #[cfg(any(
+cfg_select! {
+    any(
         all(any(unix, windows), any(target_arch = "x86_64", target_arch = "x86")),
         all(
             unix,
@@ -129,8 +110,7 @@ if_target! {
                 all(target_arch = "powerpc64", target_abi = "elfv2")
             )
         )
-    ))]
-    {
+    ) => {
         use corosensei::stack::DefaultStack;
 
         struct SeparateStack {
@@ -161,7 +141,8 @@ if_target! {
                 let _ = SPARE_STACK.try_with(|spare| spare.set(Some(stack)));
             }
         }
-    } else {
+    }
+    _ => {
         /// Runs `body` on the caller's stack. A lower depth limit would be safer, but this target
         /// could then not read values that others have written.
         fn run_on_stack(_needed_bytes: usize, body: &mut dyn FnMut()) {

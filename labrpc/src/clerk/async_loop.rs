@@ -6,6 +6,7 @@
 //! ways. A [`Waiting`] says whether it blocks or yields to an executor, and a caller can cancel it
 //! by dropping its future.
 
+use std::mem::DropGuard;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -56,11 +57,14 @@ impl Servers {
             let timeout = attempts.timeout(self);
             let began = labrt::now();
 
+            // If this future is dropped, later calls begin with another server, as they do after a
+            // deadline. Otherwise a caller that always gives up early would never get past a server
+            // that hangs.
             let next_server = attempts.server_after_cancellation(self);
-            let guard = CancelGuard { servers: self, next_server };
+            let if_cancelled = DropGuard::new(next_server, |next| self.first.store(next, Relaxed));
             let (outcome, refusal) =
                 self.ask_one::<G>(waiting, server, timeout, args, &mut older).await;
-            guard.disarm();
+            DropGuard::dismiss(if_cancelled);
 
             let is_all_refused = attempts.is_first_try() && refusal.is_some();
             let effect = if is_all_refused { Effect::Impossible } else { Effect::Possible };
@@ -129,26 +133,5 @@ impl Waiting {
             Waiting::Blocking => labrt::sleep(pause),
             Waiting::Polled => labrt::future::sleep(pause).await,
         }
-    }
-}
-
-/// Covers an attempt in progress. If its future is dropped, later calls begin with `next_server`,
-/// as they do after a deadline. Otherwise a caller that always gives up early would never get past
-/// a server that hangs.
-struct CancelGuard<'s> {
-    servers: &'s Servers,
-    next_server: usize,
-}
-
-impl CancelGuard<'_> {
-    /// Call this when the attempt has ended without being cancelled.
-    fn disarm(self) {
-        std::mem::forget(self);
-    }
-}
-
-impl Drop for CancelGuard<'_> {
-    fn drop(&mut self) {
-        self.servers.first.store(self.next_server, Relaxed);
     }
 }

@@ -11,10 +11,10 @@
 //!
 //! # Dying tasks
 //!
-//! A task whose node crashes is *killed*: instead of returning from [`sim::block`], it unwinds. The
-//! guards [`WithdrawValue`] and [`ForwardWakeUp`] clean up in that case, and are disarmed with
-//! `mem::forget` if the wait ends normally. The task's destructors may still use the channel, but
-//! they cannot wait, and would panic if they unwrapped a failed send:
+//! A task whose node crashes is *killed*: instead of returning from [`sim::block`], it unwinds. A
+//! [`DropGuard`] cleans up in that case, and is dismissed if the wait ends normally. The task's
+//! destructors may still use the channel, but they cannot wait, and would panic if they unwrapped a
+//! failed send:
 //!
 //! | a dying task | result |
 //! |---|---|
@@ -23,6 +23,7 @@
 //! | would have to wait in `recv` | `Disconnected` |
 
 use std::collections::VecDeque;
+use std::mem::DropGuard;
 
 use parking_lot::Mutex;
 
@@ -131,10 +132,21 @@ impl<T> Channel<T> {
             Side::Sender => Wait::Send,
             Side::Receiver => Wait::Receive,
         };
-        let forward_if_killed = ForwardWakeUp { channel: self, side };
+        let forward_if_killed = DropGuard::new(side, |side| self.forward_wake_up(side));
         let timed_out = sim::block(waiter, wait, at, deadline);
-        std::mem::forget(forward_if_killed);
+        DropGuard::dismiss(forward_if_killed);
         timed_out
+    }
+
+    /// Passes a wake-up on to the next waiter of `side`, because the task that may have received it
+    /// is killed before it can run.
+    fn forward_wake_up(&self, side: Side) {
+        let mut state = self.state.lock();
+        match side {
+            Side::Sender => self.wake_sender(&mut state),
+            Side::Receiver if state.queue.is_empty() => {}
+            Side::Receiver => state.wake_receiver(),
+        }
     }
 
     // ---- sending -------------------------------------------------------------------------------
@@ -194,14 +206,17 @@ impl<T> Channel<T> {
         let ticket = state.push(value);
         drop(state);
 
-        let withdraw_if_killed = WithdrawValue { channel: self, ticket };
+        let withdraw_if_killed = DropGuard::new(ticket, |ticket| {
+            let value = self.state.lock().withdraw(ticket);
+            drop(value); // outside the lock
+        });
         while self.awaits_receiver(ticket) {
             if !sim::may_block() {
                 return Ok(()); // the guard withdraws the dying task's value
             }
             self.wait_to_send(at);
         }
-        std::mem::forget(withdraw_if_killed);
+        DropGuard::dismiss(withdraw_if_killed);
 
         // If the value is still in the queue, the last receiver has been dropped.
         let unreceived = self.state.lock().withdraw(ticket);
@@ -409,38 +424,9 @@ fn refuse_unless_dying<T>(value: T) -> Result<(), SendError<T>> {
     Err(SendError(value))
 }
 
-/// Removes the value of a killed rendezvous sender from the queue.
-struct WithdrawValue<'a, T> {
-    channel: &'a Channel<T>,
-    ticket: Ticket,
-}
-
-impl<T> Drop for WithdrawValue<'_, T> {
-    fn drop(&mut self) {
-        let value = self.channel.state.lock().withdraw(self.ticket);
-        drop(value); // outside the lock
-    }
-}
-
-/// Passes a wake-up on to the next waiter if the task that received it is killed before it can run.
-struct ForwardWakeUp<'a, T> {
-    channel: &'a Channel<T>,
-    /// The side on which the task waits.
-    side: Side,
-}
-
+/// The side of a channel on which a task waits.
+#[derive(Clone, Copy)]
 enum Side {
     Sender,
     Receiver,
-}
-
-impl<T> Drop for ForwardWakeUp<'_, T> {
-    fn drop(&mut self) {
-        let mut state = self.channel.state.lock();
-        match self.side {
-            Side::Sender => self.channel.wake_sender(&mut state),
-            Side::Receiver if state.queue.is_empty() => {}
-            Side::Receiver => state.wake_receiver(),
-        }
-    }
 }

@@ -5,6 +5,7 @@
 //! A simulation fails if a thread outside it uses one of its locks, because its seed would no
 //! longer determine the run. The parameter `at` is the user's source line, for those reports.
 
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::fine;
@@ -101,10 +102,15 @@ impl LockState {
         self.waiters.lock().push(waiter);
         self.has_waiters.store(true, Ordering::Relaxed);
 
-        // The guard is dropped only if the task is killed, and so unwinds out of the wait.
-        let forward = ForwardWakeUp { state: self, is_locked };
+        // A task that is killed unwinds out of the wait. It may have received a wake-up, which it
+        // must then pass on to the next waiter.
+        let forward_if_killed = DropGuard::new((), |()| {
+            if !is_locked() {
+                self.wake_one();
+            }
+        });
         sim::block_on_lock(waiter, self.address(), self.created, at);
-        std::mem::forget(forward);
+        DropGuard::dismiss(forward_if_killed);
     }
 
     /// Records in the simulation that the lock was released, and wakes one task that waits for it.
@@ -162,21 +168,5 @@ impl Holder {
     #[inline]
     fn decode(word: u64) -> Holder {
         if word & 1 == 0 { Holder::Simulation(word >> 1) } else { Holder::ThreadTask(word >> 1) }
-    }
-}
-
-/// Passes a wake-up on to the next waiter if the task that received it is killed before it can take
-/// the lock.
-struct ForwardWakeUp<'a> {
-    state: &'a LockState,
-    is_locked: &'a dyn Fn() -> bool,
-}
-
-impl Drop for ForwardWakeUp<'_> {
-    fn drop(&mut self) {
-        let ForwardWakeUp { state, is_locked } = self;
-        if !is_locked() {
-            state.wake_one();
-        }
     }
 }

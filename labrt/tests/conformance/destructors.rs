@@ -3,7 +3,9 @@
 //! The hardest place is the destructor of a thread-local, because labrt's own thread-locals may
 //! already be gone by then.
 
+use std::any::Any;
 use std::cell::RefCell;
+use std::mem::DropGuard;
 use std::sync::Arc;
 
 use labrt::events::{self, Record, Sink};
@@ -12,22 +14,12 @@ use labrt::{Mutex, Node, channel, oneshot};
 
 use crate::ms;
 
-/// Calls its function when it is dropped.
-struct OnDrop(Option<Box<dyn FnOnce()>>);
-
-impl Drop for OnDrop {
-    fn drop(&mut self) {
-        let action = self.0.take().expect("a value is dropped once");
-        action();
-    }
-}
-
 /// Calls `action` when the calling OS thread destroys its thread-locals.
 fn at_thread_exit(action: impl FnOnce() + 'static) {
     thread_local! {
-        static ON_EXIT: RefCell<Option<OnDrop>> = const { RefCell::new(None) };
+        static ON_EXIT: RefCell<Option<Box<dyn Any>>> = const { RefCell::new(None) };
     }
-    ON_EXIT.set(Some(OnDrop(Some(Box::new(action)))));
+    ON_EXIT.set(Some(Box::new(DropGuard::new((), |()| action()))));
 }
 
 struct NullSink;

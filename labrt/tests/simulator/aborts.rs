@@ -8,7 +8,7 @@ use std::process::Command;
 use labrt::Node;
 use labrt::sim::{self, Config};
 
-use crate::{OnDrop, assert_contains, in_child, is_child, ms, simulate};
+use crate::{assert_contains, in_child, is_child, ms, on_drop, simulate};
 
 /// Simulates `body` in a child process, which must die of it, and returns the child's error output.
 /// The child runs the calling test, `name`, again, and never returns from this function.
@@ -31,7 +31,7 @@ fn a_destructor_that_panics_during_a_kill_is_named_before_the_process_ends() {
     let stderr = stderr_of_fatal_run(name, Config::new(88), || {
         let node = Node::new("server-8");
         node.spawn_detached("fragile", || {
-            let _guard = OnDrop(|| panic!("no answer"));
+            let _guard = on_drop(|| panic!("no answer"));
             labrt::sleep(ms(9000)); // until the crash
         });
         labrt::sleep(ms(2));

@@ -15,7 +15,7 @@ use labrt::channel::{self, TryRecvError};
 use labrt::sim::{Config, FailureKind};
 use labrt::{Condvar, JoinError, Mutex, Node, Persister, oneshot};
 
-use crate::{OnDrop, failure_of, ms, simulate, value_of, virtual_time};
+use crate::{failure_of, ms, on_drop, simulate, value_of, virtual_time};
 
 /// A sleep that is still in progress when the test crashes the sleeper.
 const LONG_SLEEP: Duration = Duration::from_secs(9);
@@ -39,7 +39,7 @@ impl Flag {
     /// A value whose destructor sets this flag.
     fn set_on_drop(&self) -> impl Send + use<> {
         let flag = self.clone();
-        OnDrop(move || flag.set())
+        on_drop(move || flag.set())
     }
 }
 
@@ -260,7 +260,7 @@ fn crashes_may_cause_crashes() {
         let mut tasks = Vec::new();
         for (index, node) in nodes.iter().enumerate() {
             let next_node = nodes[(index + 1) % nodes.len()].clone();
-            let guard = OnDrop(move || next_node.crash().unwrap());
+            let guard = on_drop(move || next_node.crash().unwrap());
             tasks.push(node.spawn("linked", move || {
                 let _guard = guard;
                 labrt::sleep(LONG_SLEEP);

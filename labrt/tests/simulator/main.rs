@@ -19,6 +19,7 @@ mod reports;
 mod run_state;
 mod stacks;
 
+use std::mem::DropGuard;
 use std::process::{Command, Output};
 use std::time::Duration;
 
@@ -104,13 +105,9 @@ fn marked_line(source: &str, marker: &str) -> usize {
     index.expect("the marker is in the file") + 1
 }
 
-/// Calls its function when it is dropped.
-struct OnDrop<F: FnMut()>(F);
-
-impl<F: FnMut()> Drop for OnDrop<F> {
-    fn drop(&mut self) {
-        (self.0)();
-    }
+/// A value that calls `action` when it is dropped.
+fn on_drop<F: FnOnce()>(action: F) -> DropGuard<F, fn(F)> {
+    DropGuard::new(action, |action| action())
 }
 
 /// A duration in milliseconds.

@@ -2,7 +2,7 @@
 //! (`aborts.rs` has the problems that end the process.)
 //!
 //! The simulator kills a task by unwinding its stack, so most problems concern destructors, which
-//! the tests write with [`OnDrop`]. The rules are:
+//! the tests write with [`on_drop`]. The rules are:
 //!
 //! - All tasks share one OS thread, and thus `thread::panicking`. So there is no switch to another
 //!   task while one unwinds.
@@ -19,7 +19,7 @@ use std::time::Duration;
 use labrt::sim::{self, Config, FailureKind, Run};
 use labrt::{Condvar, Mutex, Node, channel, oneshot};
 
-use crate::{OnDrop, failure_of, ms, simulate, virtual_time};
+use crate::{failure_of, ms, on_drop, simulate, virtual_time};
 
 /// A sleep that is still in progress when the test crashes the sleeper.
 const LONG_SLEEP: Duration = Duration::from_secs(9);
@@ -39,7 +39,7 @@ fn crash_with_destructor(mut in_drop: impl FnMut() + Send + 'static) -> Crash {
     let run = sim::run(Config::new(1), move || {
         let node = Node::new("victim");
         node.spawn_detached("victim", move || {
-            let _guard = OnDrop(move || {
+            let _guard = on_drop(move || {
                 in_drop();
                 count.fetch_add(1, Ordering::Relaxed);
             });
@@ -203,7 +203,7 @@ fn leak_a_task_and_carry_on() {
     node.spawn_detached("needs a lock", {
         let lock = Arc::clone(&lock);
         move || {
-            let _guard = OnDrop(move || *lock.lock() += 1);
+            let _guard = on_drop(move || *lock.lock() += 1);
             labrt::sleep(LONG_SLEEP);
         }
     });
@@ -253,7 +253,7 @@ fn a_task_leaked_in_mid_unwinding_does_not_infect_the_others() {
 fn a_real_panic_after_a_leak_is_still_recognised() {
     let failure = failure_of(Config::new(1), || {
         leak_a_task_and_carry_on();
-        let _guard = OnDrop(|| labrt::sleep(ms(5)));
+        let _guard = on_drop(|| labrt::sleep(ms(5)));
         panic!("after all");
     });
     assert!(failure.message.starts_with("after all"), "{failure}");
@@ -284,7 +284,7 @@ fn nobody_else_runs_while_a_task_panics() {
         }
 
         // While it unwinds, the root task passes every kind of switch point many times.
-        let _guard = OnDrop(move || {
+        let _guard = on_drop(move || {
             for _ in 0..50 {
                 *lock.lock() += 1;
                 labrt::yield_now();

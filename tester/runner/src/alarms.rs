@@ -37,14 +37,17 @@ impl Alarms {
     }
 }
 
-#[cfg(unix)]
-fn write_unlocked(stream: impl std::os::fd::AsFd, text: &str) -> std::io::Result<()> {
-    use std::io::Write as _;
+cfg_select! {
+    unix => {
+        fn write_unlocked(stream: impl std::os::fd::AsFd, text: &str) -> std::io::Result<()> {
+            use std::io::Write as _;
 
-    std::fs::File::from(stream.as_fd().try_clone_to_owned()?).write_all(text.as_bytes())
-}
-
-#[cfg(not(unix))]
-fn write_unlocked(mut stream: impl std::io::Write, text: &str) -> std::io::Result<()> {
-    stream.write_all(text.as_bytes())
+            std::fs::File::from(stream.as_fd().try_clone_to_owned()?).write_all(text.as_bytes())
+        }
+    }
+    _ => {
+        fn write_unlocked(mut stream: impl std::io::Write, text: &str) -> std::io::Result<()> {
+            stream.write_all(text.as_bytes())
+        }
+    }
 }

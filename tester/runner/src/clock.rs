@@ -27,12 +27,9 @@ impl Stopwatch {
 /// CPU time of the calling OS thread. `None` if the system does not measure it.
 ///
 /// A simulation has its own OS thread, so at the end of the run this is the cost of the run.
-#[cfg(unix)]
 pub(crate) fn thread_cpu_time() -> Option<Duration> {
-    nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID.now().ok().map(Duration::from)
-}
-
-#[cfg(not(unix))]
-pub(crate) fn thread_cpu_time() -> Option<Duration> {
-    None
+    cfg_select! {
+        unix => nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID.now().ok().map(Duration::from),
+        _ => None,
+    }
 }

@@ -51,57 +51,58 @@ pub(crate) fn serve(case: Case<'_>) -> io::Result<Judgement> {
     Ok(judgement)
 }
 
-/// The connection to the grader.
-#[cfg(unix)]
-struct Grader {
-    socket: io::BufReader<std::os::unix::net::UnixStream>,
-}
-
-#[cfg(unix)]
-impl Grader {
-    /// Takes the socket away from standard input, where the code under test could use it.
-    fn take_from_stdin() -> io::Result<Grader> {
-        use std::os::fd::AsFd as _;
-
-        let socket = io::stdin().as_fd().try_clone_to_owned()?;
-        nix::unistd::dup2_stdin(std::fs::File::open("/dev/null")?)?;
-        Ok(Grader { socket: io::BufReader::new(socket.into()) })
-    }
-
-    /// The next order; `None` after the last one.
-    fn next_order(&mut self) -> io::Result<Option<Order>> {
-        use std::io::BufRead as _;
-
-        let mut line = String::new();
-        if self.socket.read_line(&mut line)? == 0 {
-            return Ok(None);
+cfg_select! {
+    unix => {
+        /// The connection to the grader.
+        struct Grader {
+            socket: io::BufReader<std::os::unix::net::UnixStream>,
         }
-        Ok(Some(serde_json::from_str(&line)?))
+
+        impl Grader {
+            /// Takes the socket away from standard input, where the code under test could use it.
+            fn take_from_stdin() -> io::Result<Grader> {
+                use std::os::fd::AsFd as _;
+
+                let socket = io::stdin().as_fd().try_clone_to_owned()?;
+                nix::unistd::dup2_stdin(std::fs::File::open("/dev/null")?)?;
+                Ok(Grader { socket: io::BufReader::new(socket.into()) })
+            }
+
+            /// The next order; `None` after the last one.
+            fn next_order(&mut self) -> io::Result<Option<Order>> {
+                use std::io::BufRead as _;
+
+                let mut line = String::new();
+                if self.socket.read_line(&mut line)? == 0 {
+                    return Ok(None);
+                }
+                Ok(Some(serde_json::from_str(&line)?))
+            }
+
+            fn send(&mut self, nonce: &str, line: &Line) -> io::Result<()> {
+                use std::io::Write as _;
+
+                let text = format!("{nonce} {}\n", serde_json::to_string(line)?);
+                self.socket.get_mut().write_all(text.as_bytes())
+            }
+        }
     }
+    _ => {
+        /// A stand-in that lets the crate compile on systems where grading is not supported.
+        struct Grader;
 
-    fn send(&mut self, nonce: &str, line: &Line) -> io::Result<()> {
-        use std::io::Write as _;
+        impl Grader {
+            fn take_from_stdin() -> io::Result<Grader> {
+                Err(io::Error::other("grading needs Unix sockets"))
+            }
 
-        let text = format!("{nonce} {}\n", serde_json::to_string(line)?);
-        self.socket.get_mut().write_all(text.as_bytes())
-    }
-}
+            fn next_order(&mut self) -> io::Result<Option<Order>> {
+                Ok(None)
+            }
 
-/// A stand-in that lets the crate compile on systems where grading is not supported.
-#[cfg(not(unix))]
-struct Grader;
-
-#[cfg(not(unix))]
-impl Grader {
-    fn take_from_stdin() -> io::Result<Grader> {
-        Err(io::Error::other("grading needs Unix sockets"))
-    }
-
-    fn next_order(&mut self) -> io::Result<Option<Order>> {
-        Ok(None)
-    }
-
-    fn send(&mut self, _nonce: &str, _line: &Line) -> io::Result<()> {
-        Ok(())
+            fn send(&mut self, _nonce: &str, _line: &Line) -> io::Result<()> {
+                Ok(())
+            }
+        }
     }
 }

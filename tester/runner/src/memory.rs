@@ -110,17 +110,17 @@ impl fmt::Display for OutOfMemory {
 
 /// The most memory that this process has had resident so far. It allocates nothing, which matters
 /// to the tests that measure the heap.
-#[cfg(unix)]
 pub(crate) fn peak_mb() -> u64 {
-    use nix::sys::resource::{UsageWho, getrusage};
+    cfg_select! {
+        unix => {
+            use nix::sys::resource::{UsageWho, getrusage};
 
-    // Apple's systems count bytes, and all others kilobytes.
-    const UNITS_PER_MB: u64 = if cfg!(target_vendor = "apple") { 1 << 20 } else { 1 << 10 };
-    getrusage(UsageWho::RUSAGE_SELF).map_or(0, |usage| usage.max_rss() as u64 / UNITS_PER_MB)
-}
-
-/// Without a measurement, no limit is ever reached.
-#[cfg(not(unix))]
-pub(crate) fn peak_mb() -> u64 {
-    0
+            // Apple's systems count bytes, and all others kilobytes.
+            const UNITS_PER_MB: u64 = if cfg!(target_vendor = "apple") { 1 << 20 } else { 1 << 10 };
+            let usage = getrusage(UsageWho::RUSAGE_SELF);
+            usage.map_or(0, |usage| usage.max_rss() as u64 / UNITS_PER_MB)
+        }
+        // Without a measurement, no limit is ever reached.
+        _ => 0,
+    }
 }

@@ -9,6 +9,7 @@
 //! `cleanup`, because the runner does so when the test's body returns. The [`Run`] is the runner's
 //! record of this execution of the test, and collects its output and its verdict.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -154,8 +155,15 @@ impl Cluster {
 
     /// Asks the runner to call [`cleanup`](Cluster::cleanup) when the body of the test returns.
     pub(super) fn clean_up_after_test(&self) {
-        let guard = CleanUpGuard { cluster: self.clone() };
-        let clean_up = on_clean_up(move || guard.cluster.cleanup());
+        // A failure can end a simulated run before that, and the guard then reports the traffic. A
+        // `Drop` for `Inner` would not do, because it never runs if a server holds a handle to the
+        // cluster too.
+        let cluster = DropGuard::new(self.clone(), |cluster| {
+            if !cluster.inner.is_cleaned_up.load(Ordering::SeqCst) {
+                cluster.inner.report_traffic();
+            }
+        });
+        let clean_up = on_clean_up(move || cluster.cleanup());
         self.inner.state.lock().clean_up = Some(clean_up);
     }
 }
@@ -171,21 +179,6 @@ pub(super) fn count_new_cluster(run: &Run) {
     let others = run.local::<RunningClusters>().count.fetch_add(1, Ordering::SeqCst);
     if others > 0 {
         run.hint(TWO_CLUSTERS.to_owned());
-    }
-}
-
-/// Holds the cluster until the runner cleans it up. A failure can end a simulated run before that,
-/// and the guard then reports the traffic as it is dropped. A `Drop` for [`Inner`] would not do,
-/// because it never runs if a server holds a handle to the cluster too.
-struct CleanUpGuard {
-    cluster: Cluster,
-}
-
-impl Drop for CleanUpGuard {
-    fn drop(&mut self) {
-        if !self.cluster.inner.is_cleaned_up.load(Ordering::SeqCst) {
-            self.cluster.inner.report_traffic();
-        }
     }
 }
 

@@ -6,7 +6,7 @@
 use labrt::sim::{self, Config, FailureKind};
 use labrt::{Node, Persister};
 
-use crate::{assert_contains, failure_of, ms, value_of};
+use crate::{assert_contains, failure_of, ms, on_drop, value_of};
 
 // ---- panics ------------------------------------------------------------------------------------
 
@@ -38,20 +38,17 @@ fn a_panicking_task_stops_the_run() {
 /// The first failure is reported. Failures that its unwinding causes are not.
 #[test]
 fn the_first_failure_counts() {
-    struct BusyOnDrop;
-    impl Drop for BusyOnDrop {
-        fn drop(&mut self) {
-            labrt::sleep(ms(1));
-            sim::message("late", b"");
-        }
+    fn keep_busy() {
+        labrt::sleep(ms(1));
+        sim::message("late", b"");
     }
 
     let failure = failure_of(Config::new(1), || {
         labrt::spawn(|| {
-            let _guard = BusyOnDrop;
+            let _guard = on_drop(keep_busy);
             labrt::sleep(ms(50));
         });
-        let _guard = BusyOnDrop;
+        let _guard = on_drop(keep_busy);
         labrt::sleep(ms(1));
         panic!("first");
     });
