@@ -47,7 +47,7 @@ pub enum NewFields {
 ///     labgob::encode_as(&request, definition, NewFields::Refuse, labgob::LIMIT)
 /// };
 /// assert_eq!(encode(Request::Get)?, first);
-/// assert!(matches!(encode(Request::Put(1)), Err(labgob::Error::New { .. })));
+/// std::assert_matches!(encode(Request::Put(1)), Err(labgob::Error::New { .. }));
 /// # Ok::<(), labgob::Error>(())
 /// ```
 ///

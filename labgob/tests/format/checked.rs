@@ -7,6 +7,7 @@
 //! The modules `first`, `grown` and so on are builds of one `Account`. `FIRST` and `GROWN` are the
 //! same account before and after a field was appended.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::net::{IpAddr, SocketAddr};
@@ -37,7 +38,7 @@ const STRUCT_HASH_BYTES: usize = 4;
 #[track_caller]
 fn assert_wrong_type<T: DeserializeOwned + Debug + 'static>(bytes: &[u8]) {
     let decoded = decode::<T>(bytes);
-    assert!(matches!(decoded, Err(Error::WrongType { .. })), "{decoded:?}");
+    assert_matches!(decoded, Err(Error::WrongType { .. }));
 }
 
 /// Checks that an account behind `key` is read by the same and by a grown build, and by no other.
@@ -201,7 +202,7 @@ fn a_witness_does_not_count_against_the_limit() {
 
     assert_eq!(decode_with_limit(&bytes, size), Ok(value));
     let refused = decode_with_limit::<(Name, first::Account)>(&bytes, size - 1);
-    assert!(matches!(refused, Err(Error::OverLimit { .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::OverLimit { .. }));
 }
 
 /// Early releases did not see behind the key, and stored such a map as long as it had no `Any`. So
@@ -219,12 +220,12 @@ fn a_hidden_part_that_cannot_be_read_is_an_error_of_the_decoder() {
 
     let used = encode(&map(uuid(), Some(Any::Number(1)))).unwrap();
     let read = decode::<BTreeMap<Uuid, Option<Any>>>(&used);
-    assert!(matches!(read, Err(Error::Unsupported { .. })), "{read:?}");
+    assert_matches!(read, Err(Error::Unsupported { .. }));
 }
 
 #[test]
 fn an_invalid_key_is_an_error_of_the_decoder() {
     let invalid = encode(&(Name("bob".into()), FIRST)).unwrap();
     let read = decode::<(Name, first::Account)>(&invalid);
-    assert!(matches!(read, Err(Error::Corrupt { .. })), "{read:?}");
+    assert_matches!(read, Err(Error::Corrupt { .. }));
 }

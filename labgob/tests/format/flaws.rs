@@ -5,6 +5,7 @@
 
 #![allow(dead_code, reason = "the check makes up its own values")]
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
@@ -159,7 +160,7 @@ fn a_value_shows_what_its_type_does_not() {
     with_serde_derives! { enum Status { Paid, #[serde(skip_deserializing)] Draft } }
     assert_eq!(check_type::<Status>(), Ok(Coverage::Complete));
     assert_eq!(Status::Paid.check_value(NO_LIMIT), Ok(()));
-    assert!(matches!(Status::Draft.check_value(NO_LIMIT), Err(Error::Corrupt { .. })));
+    assert_matches!(Status::Draft.check_value(NO_LIMIT), Err(Error::Corrupt { .. }));
 
     // A value over the limit is not checked.
     assert_eq!(vec![Status::Draft; 9].check_value(8), Err(Error::TooLarge { limit: 8 }));

@@ -1,6 +1,7 @@
 //! Every accepted value can be decoded again, because both sides have the same limit for the
 //! encoded size.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::iter::repeat_n;
 
@@ -22,8 +23,8 @@ fn assert_fits_exactly<T: Serialize + DeserializeOwned + PartialEq + 'static>(
     assert!(decode_with_limit::<T>(&encoded, bytes).unwrap() == *value);
 
     assert_eq!(encode_with_limit(value, bytes - 1), Err(Error::TooLarge { limit: bytes - 1 }));
-    let refused = decode_with_limit::<T>(&encoded, bytes - 1);
-    assert!(matches!(refused, Err(Error::OverLimit { .. })));
+    let refusal = decode_with_limit::<T>(&encoded, bytes - 1).err();
+    assert_matches!(refusal, Some(Error::OverLimit { .. }));
 }
 
 /// A length or a number takes one byte up to 250, three up to 65,535, and nine at most.
@@ -48,10 +49,10 @@ fn elements_without_bytes_count() {
     assert_eq!(decode_with_limit::<Vec<()>>(&encoded, 1000).unwrap().len(), 1000);
 
     assert_eq!(encode_with_limit(&units(1001), 1000), Err(Error::TooLarge { limit: 1000 }));
-    assert!(matches!(
+    assert_matches!(
         decode_with_limit::<Vec<()>>(&encoded, 999),
         Err(Error::OverLimit { limit: 999, .. })
-    ));
+    );
     assert_eq!(encode(&units(LIMIT + 1)), Err(Error::TooLarge { limit: LIMIT }));
 }
 
@@ -100,7 +101,7 @@ fn a_value_over_the_default_limit_needs_a_higher_one_on_both_sides() {
 
     // Raising only the encoder's limit is not enough.
     let bytes = encode_with_limit(&large, NO_LIMIT).unwrap();
-    assert!(matches!(decode::<ByteBuf>(&bytes), Err(Error::OverLimit { limit: LIMIT, .. })));
+    assert_matches!(decode::<ByteBuf>(&bytes), Err(Error::OverLimit { limit: LIMIT, .. }));
     assert!(Decoder::new(&bytes).decode::<ByteBuf>().is_err());
     assert!(decode_with_limit::<ByteBuf>(&bytes, NO_LIMIT).unwrap() == large);
 }

@@ -1,6 +1,7 @@
 //! Damaged input: every truncation, every flipped bit, and wrong lengths. (`tests/memory` tries
 //! many more inputs and checks the memory.)
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::marker::PhantomData;
@@ -64,7 +65,7 @@ fn every_flipped_bit_is_an_error_or_a_value_of_the_type() {
             // There is no checksum, so damage elsewhere may go unnoticed, but must not panic.
             let result = sample.recode(&bytes, TEST_LIMIT);
             if bit / 8 < FINGERPRINT_BYTES {
-                assert!(matches!(result, Err(Error::WrongType { .. })), "{}", sample.name);
+                assert_matches!(result, Err(Error::WrongType { .. }), "{}", sample.name);
             }
 
             for other in samples.iter().filter(|other| other.name != sample.name) {
@@ -125,7 +126,7 @@ fn a_body_cannot_take_bytes_from_the_next_value() {
     bytes.extend(encode(&"next".to_string()).unwrap());
 
     let error = Decoder::new(&bytes).decode::<String>().unwrap_err();
-    assert!(matches!(error, Error::Corrupt { .. }), "{error}");
+    assert_matches!(error, Error::Corrupt { .. });
 }
 
 /// Checks that the innermost collection of `T` is refused if it claims billions of elements and has
@@ -137,7 +138,7 @@ where
     for length in [u64::MAX, u64::MAX / 2, 1 << 40, 1 << 32, u64::from(u32::MAX)] {
         let body = [outer_lengths, &wide_number(length), &[1; 20]].concat();
         let error = decode_with_limit::<T>(&frame(&T::default(), &body), TEST_LIMIT).unwrap_err();
-        assert!(matches!(error, Error::Corrupt { .. } | Error::OverLimit { .. }), "{error}");
+        assert_matches!(error, Error::Corrupt { .. } | Error::OverLimit { .. });
     }
 }
 
@@ -163,7 +164,7 @@ fn a_length_is_not_believed() {
 #[ignore = "endurance"]
 fn the_default_limit_ends_elements_without_bytes() {
     let endless = frame(&Vec::<()>::new(), &wide_number(u64::MAX));
-    assert!(matches!(decode::<Vec<()>>(&endless), Err(Error::OverLimit { .. })));
+    assert_matches!(decode::<Vec<()>>(&endless), Err(Error::OverLimit { .. }));
 }
 
 #[test]
@@ -171,12 +172,12 @@ fn the_frames_length_is_not_believed_either() {
     let mut bytes = encode(&"x".to_string()).unwrap()[..FINGERPRINT_BYTES].to_vec();
     bytes.extend(wide_number(u64::MAX));
     let error = decode::<String>(&bytes).unwrap_err();
-    assert!(matches!(error, Error::OverLimit { offset, .. } if offset == bytes.len()), "{error}");
+    assert_matches!(error, Error::OverLimit { offset, .. } if offset == bytes.len());
 
     // No number begins with this byte.
     bytes[FINGERPRINT_BYTES] = 255;
     let error = decode::<String>(&bytes).unwrap_err();
-    assert!(matches!(error, Error::Corrupt { offset: FINGERPRINT_BYTES, .. }), "{error}");
+    assert_matches!(error, Error::Corrupt { offset: FINGERPRINT_BYTES, .. });
 }
 
 #[test]
@@ -184,7 +185,7 @@ fn the_limit_can_be_moved() {
     let bytes = encode(&"x".repeat(1000)).unwrap();
 
     let error = Decoder::with_limit(&bytes, 999).decode::<String>().unwrap_err();
-    assert!(matches!(error, Error::OverLimit { limit: 999, .. }), "{error}");
+    assert_matches!(error, Error::OverLimit { limit: 999, .. });
     assert_eq!(Decoder::with_limit(&bytes, 2000).decode::<String>().unwrap().len(), 1000);
     assert!(Decoder::with_limit(&bytes, 0).decode::<String>().is_err());
 }

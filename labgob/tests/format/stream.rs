@@ -1,5 +1,6 @@
 //! Several values in one stream, and the state of the stream after an error.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use labgob::{Decoder, Error, LIMIT, encode_into};
@@ -66,7 +67,7 @@ fn values_of_different_types_come_back_in_order() {
     assert!(decoder.is_empty());
 
     // Another value would need at least the four bytes of its fingerprint.
-    assert!(matches!(decoder.decode::<i64>(), Err(Error::Truncated { missing: 4, .. })));
+    assert_matches!(decoder.decode::<i64>(), Err(Error::Truncated { missing: 4, .. }));
 }
 
 #[test]
@@ -78,10 +79,7 @@ fn a_value_of_the_wrong_type_is_not_consumed() {
     let mut decoder = Decoder::new(&bytes);
     decoder.decode::<u8>().unwrap();
     let error = decoder.decode::<u32>().unwrap_err();
-    assert!(
-        matches!(&error, Error::WrongType { offset: U8_FRAME_BYTES, name, .. } if name == "u32"),
-        "{error}"
-    );
+    assert_matches!(&error, Error::WrongType { offset: U8_FRAME_BYTES, name, .. } if name == "u32");
 
     assert_eq!(decoder.position(), U8_FRAME_BYTES);
     assert_eq!(decoder.decode::<u16>(), Ok(2));
@@ -163,11 +161,11 @@ fn what_needs_a_self_describing_format_is_refused_before_it_is_sent() {
     }
 
     let error = labgob::encode(&vec![Untagged::Number(1)]).unwrap_err();
-    assert!(matches!(error, Error::Unsupported { .. }), "{error}");
+    assert_matches!(error, Error::Unsupported { .. });
 
     let error = labgob::encode(&Flat { inner: Inner { n: 1 } }).unwrap_err();
-    assert!(matches!(error, Error::Unsupported { .. }), "{error}");
+    assert_matches!(error, Error::Unsupported { .. });
 
     let error = labgob::encode(&Skips { n: None }).unwrap_err();
-    assert!(matches!(&error, Error::Unsupported { name, .. } if name == "Skips.n"), "{error}");
+    assert_matches!(&error, Error::Unsupported { name, .. } if name == "Skips.n");
 }

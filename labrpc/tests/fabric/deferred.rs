@@ -1,5 +1,6 @@
 //! Deferred handlers, which return immediately and reply later through a [`Responder`].
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use labrpc::{CallError, ClientEnd, Method, Network, Responder, Server, Service};
@@ -150,7 +151,7 @@ fn junk_is_refused() {
     on_both_backends(|| {
         let server = HoldingServer::new(&Node::new("bell"));
         let reply = server.end().call::<WaitWithTexts>(&vec!["one".to_owned(), "two".to_owned()]);
-        assert!(matches!(reply, Err(CallError::Decode { .. })), "{reply:?}");
+        assert_matches!(reply, Err(CallError::Decode { .. }));
         assert_eq!(server.waiting_count(), 0);
     });
 }

@@ -3,6 +3,8 @@
 //! The first tests call a server that lacks the service or method, or has other types for it. The
 //! others use names that are unknown, already taken or deleted.
 
+use std::assert_matches;
+
 use labrpc::{CallError, LinkFaults, Method, Network, NetworkError, Server, Service};
 
 use crate::junk::{Fixture, ParseNumber, RecordNumber, junk_method, record_number};
@@ -81,11 +83,11 @@ fn mismatched_types_fail_to_decode() {
         let end = fixture.end("end");
 
         let error = end.call::<OtherArgs>(&"1".into()).unwrap_err();
-        assert!(matches!(error, CallError::Decode { what: "arguments", .. }), "{error}");
+        assert_matches!(error, CallError::Decode { what: "arguments", .. });
         assert_eq!(fixture.junk.recorded_numbers(), [], "nothing has run");
 
         let error = end.call::<OtherReply>(&1).unwrap_err();
-        assert!(matches!(error, CallError::Decode { what: "reply", .. }), "{error}");
+        assert_matches!(error, CallError::Decode { what: "reply", .. });
     });
 }
 

@@ -1,6 +1,7 @@
 //! The retry loop of [`Servers`], which calls one server after the other until one decides the
 //! request. The servers here are fakes, and a leader decides by echoing the number that it is sent.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -224,7 +225,7 @@ fn a_reply_that_another_process_cannot_encode_ends_the_search() {
     let end = ClientEnd::new(Arc::new(Remote));
     let deadline = labrt::now() + Duration::from_secs(5);
     let outcome = Servers::new(vec![end]).unwrap().ask_until::<Large, _>(deadline, &(), Some);
-    assert!(matches!(outcome, Err(Unanswered::Rejected(_))), "{outcome:?}");
+    assert_matches!(outcome, Err(Unanswered::Rejected(_)));
 }
 
 // ---- refusals, which promise that the request had no effect ------------------------------------

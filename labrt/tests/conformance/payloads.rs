@@ -1,5 +1,6 @@
 //! On threads, a panic ends no thread that others share, even if its payload's destructor panics.
 
+use std::assert_matches;
 use std::panic::panic_any;
 use std::time::Duration;
 
@@ -43,5 +44,5 @@ fn brief_tasks_survive_a_payload_on_each_of_their_threads() {
 #[test]
 fn a_task_with_such_a_payload_counts_as_panicked() {
     let outcome = labrt::spawn(|| panic_any(Bomb)).join();
-    assert!(matches!(outcome, Err(JoinError::Panicked(_))), "{outcome:?}");
+    assert_matches!(outcome, Err(JoinError::Panicked(_)));
 }

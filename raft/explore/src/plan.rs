@@ -34,7 +34,7 @@ pub fn switches(rules: &mut Rules) -> Vec<(&'static str, &mut bool)> {
 /// plan.start = Start::FirstEntry;
 /// plan.lost_disks = 1;
 /// plan.transfers = 1;
-/// assert!(matches!(plan.explore(&mut |_| {})?, Outcome::Complete { .. }));
+/// std::assert_matches!(plan.explore(&mut |_| {})?, Outcome::Complete { .. });
 /// # Ok::<(), raft_explore::Error>(())
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

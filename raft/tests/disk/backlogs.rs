@@ -1,6 +1,7 @@
 //! What waits for a stuck disk, for a slow service or for Raft's lock. The first two backlogs are
 //! bounded, and the last one loses nothing.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -86,7 +87,7 @@ fn a_snapshot_replaces_the_entries_that_wait_for_the_service() {
     simulate(ANY_SEED, || {
         let follower = follower_with_undelivered_entries();
         follower.install(b"state", hash(b"state"));
-        assert!(matches!(follower.applied.try_recv(), Ok(ApplyMsg::Snapshot { .. })));
+        assert_matches!(follower.applied.try_recv(), Ok(ApplyMsg::Snapshot { .. }));
     });
 }
 

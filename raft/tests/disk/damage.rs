@@ -12,6 +12,7 @@
 //! The checksum of each record continues that of the one before. Only an incomplete last record
 //! beyond the *promised* entry may be dropped silently, because a power cut explains it.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use labrt::{Persister, Record, StoredSnapshot, Write};
@@ -181,10 +182,10 @@ fn a_truncated_record_is_noticed() {
 fn a_lost_header_is_not_a_fresh_start() {
     let disk = used_disk();
     disk.write(Write { header: Some(Vec::new()), ..Write::default() }).unwrap();
-    assert!(matches!(start_error(&disk), CorruptState::NoHeader { records: USED_RECORDS }));
+    assert_matches!(start_error(&disk), CorruptState::NoHeader { records: USED_RECORDS });
 
     let single_record = with_records(&disk, disk.records().into_iter().take(1).collect());
-    assert!(matches!(start_error(&single_record), CorruptState::NoHeader { records: 1 }));
+    assert_matches!(start_error(&single_record), CorruptState::NoHeader { records: 1 });
 }
 
 /// The records begin after index 10, but the snapshot of the first ten is gone.
@@ -194,5 +195,5 @@ fn a_gap_between_snapshot_and_log_is_noticed() {
     let bare = Persister::new();
     let append = disk.records().into_iter().map(Record::from).collect();
     bare.write(Write { header: Some(disk.header()), append, ..Write::default() }).unwrap();
-    assert!(matches!(start_error(&bare), CorruptState::Contradiction(_)));
+    assert_matches!(start_error(&bare), CorruptState::Contradiction(_));
 }

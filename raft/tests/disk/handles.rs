@@ -4,6 +4,7 @@
 //! or until the last handle and its RPC service are dropped. An `unowned` handle does not keep it
 //! alive.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -93,7 +94,7 @@ fn invalid_timeouts_are_not_blamed_on_the_disk() {
     let persister = Persister::new();
     let tuning = Tuning { timing, ..Tuning::default() };
     let started = Raft::start(Options { peers, me: 0, persister, tuning });
-    assert!(matches!(started, Err(Error::Timing(_))), "{started:?}");
+    assert_matches!(started, Err(Error::Timing(_)));
 }
 
 /// A second request for a leadership transfer joins the one in progress.

@@ -5,6 +5,7 @@
 //! *torn*, that is, incomplete. The server here is a group of one. After a restart, a test calls
 //! `commit` for one more entry, whose index shows where the restored log ended.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -156,7 +157,7 @@ fn check_failed_write(nth: u64) {
 
     // The disk still rejects writes, so a start fails if it has to remove a torn record. But the
     // content must never be reported as corrupt.
-    assert!(matches!(start_alone(&disk), Ok(_) | Err(Error::Disk(WriteError::Io))));
+    assert_matches!(start_alone(&disk), Ok(_) | Err(Error::Disk(WriteError::Io)));
 
     // A copy of the disk has the same content, without the fault.
     let (raft, applied) = start_alone(&disk.copy()).unwrap();

@@ -6,6 +6,8 @@
 //! `used_disk` belongs to a group of one, and has a snapshot up to index 10 with ten entries after
 //! it.
 
+use std::assert_matches;
+
 use labrt::Persister;
 use raft::consensus::{Member, MemberKind};
 use raft::offline::{Basis, begin_era, begin_group, is_settled, replace_members};
@@ -59,5 +61,5 @@ fn a_service_can_refuse_the_saved_commands() {
 
     // The service's check fails with the number of commands that it was shown.
     let started = Raft::start_if(options, |commands| Err(commands.count().to_string()));
-    assert!(matches!(started, Err(Error::Unreadable(count)) if count == USED_RECORDS.to_string()));
+    assert_matches!(started, Err(Error::Unreadable(count)) if count == USED_RECORDS.to_string());
 }

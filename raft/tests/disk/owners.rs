@@ -4,6 +4,8 @@
 //! The functions in `raft::offline` write a header without an owner, as earlier releases did. Such
 //! a disk belongs to the first server that writes to it.
 
+use std::assert_matches;
+
 use labrpc::Group;
 use labrt::Persister;
 use raft::consensus::Servers;
@@ -38,7 +40,7 @@ fn a_disk_of_another_server_or_group_size_is_refused() {
         ];
         for identity in others {
             let error = try_start(identity, &disk).unwrap_err();
-            assert!(matches!(error, Error::OtherServer { .. }), "{error}");
+            assert_matches!(error, Error::OtherServer { .. });
             assert!(error.to_string().contains("belongs to server 1 of 3"), "{error}");
         }
 
@@ -57,7 +59,7 @@ fn a_disk_without_an_owner_belongs_to_the_next_server_that_writes_to_it() {
         let alone = [try_start(Identity { me: 0, group_size: 1 }, &disk).unwrap()];
         try_commit(&alone).unwrap();
         alone[0].kill();
-        assert!(matches!(try_start(OWNER, &disk), Err(Error::OtherServer { .. })));
+        assert_matches!(try_start(OWNER, &disk), Err(Error::OtherServer { .. }));
     });
 }
 
@@ -71,7 +73,7 @@ fn a_follower_claims_a_disk_with_its_first_entry() {
         let follower = Follower::start(&disk);
         let (term, last) = follower.raft.inspect(|node| (node.term(), node.last()));
         follower.append(term, last, &[term]);
-        assert!(matches!(try_start(OWNER, &disk), Err(Error::OtherServer { .. })));
+        assert_matches!(try_start(OWNER, &disk), Err(Error::OtherServer { .. }));
     });
 }
 
@@ -83,7 +85,7 @@ fn wrong_options_are_not_blamed_on_the_disk() {
         let too_many_peers = Identity { me: 0, group_size: Servers::MOST as usize + 1 };
         for identity in [beyond_last_peer, empty_group, too_many_peers] {
             let error = try_start(identity, &Persister::new()).unwrap_err();
-            assert!(matches!(error, Error::NotAMember { .. } | Error::TooManyPeers(_)), "{error}");
+            assert_matches!(error, Error::NotAMember { .. } | Error::TooManyPeers(_));
         }
     });
 }

@@ -4,6 +4,8 @@
 //! commits a number of new entries and returns the last index, which shows where the restored log
 //! ended.
 
+use std::assert_matches;
+
 use labrpc::Group;
 use labrt::channel::Receiver;
 use labrt::{Persister, Record, Write};
@@ -118,7 +120,7 @@ fn records_of_the_earlier_format_are_read() {
         // Damage is noticed in that format too.
         let mut damaged = earlier.records();
         damaged[2] = with_flipped_bit(&damaged[2], damaged[2].len() - 1, 0);
-        assert!(matches!(start_alone(&with_records(&earlier, damaged)), Err(Error::Corrupt(_))));
+        assert_matches!(start_alone(&with_records(&earlier, damaged)), Err(Error::Corrupt(_)));
 
         // The first start appends a record of the current format, and the second reads the mixture.
         for last in [OLD_ENTRIES + 1, OLD_ENTRIES + 2] {

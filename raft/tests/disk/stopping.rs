@@ -1,6 +1,7 @@
 //! A server that was killed, dropped or replaced changes its disk no more and sends nothing, and a
 //! start that is refused leaves a running server alone.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use labrpc::Group;
@@ -140,14 +141,14 @@ fn a_refused_start_leaves_the_running_server_alone() {
         commit(&raft, &applied, 1);
 
         let other_server = try_start(Identity { me: 1, group_size: 3 }, &disk);
-        assert!(matches!(other_server, Err(Error::OtherServer { .. })), "{other_server:?}");
+        assert_matches!(other_server, Err(Error::OtherServer { .. }));
 
         // The running server even commits while the check takes its time.
         let unreadable = Raft::start_if(options_on(&disk), |_| {
             commit(&raft, &applied, 1);
             Err("another build".to_owned())
         });
-        assert!(matches!(unreadable, Err(Error::Unreadable(_))), "{unreadable:?}");
+        assert_matches!(unreadable, Err(Error::Unreadable(_)));
         assert_eq!(commit(&raft, &applied, 1), 3);
     });
 }

@@ -5,6 +5,7 @@
 
 mod random;
 
+use std::assert_matches;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -101,8 +102,8 @@ fn the_other_services_operations_are_undecided() {
     let request = Request::Put { key: "k".into(), value: "v".into(), version: Version::ZERO };
     let versioned = op(0, 0..5, request, Answer::Done);
     assert_eq!(judge_history(std::slice::from_ref(&versioned)), Legality::Legal);
-    assert!(matches!(judge_append_history(&[versioned]), Legality::Undecided(_)));
-    assert!(matches!(judge_history(&[append(0, 0..5, "a")]), Legality::Undecided(_)));
+    assert_matches!(judge_append_history(&[versioned]), Legality::Undecided(_));
+    assert_matches!(judge_history(&[append(0, 0..5, "a")]), Legality::Undecided(_));
 }
 
 // ---- histories that the harness records ----

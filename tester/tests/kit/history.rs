@@ -3,6 +3,7 @@
 //! A slow check must not be mistaken for an endless loop. And a test must not pass if its answers
 //! were never checked, or if it has got none.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use porcupine::Step;
@@ -74,7 +75,7 @@ fn a_long_check_is_not_a_runaway() {
 #[test]
 fn a_check_that_reaches_the_standstill_limit_is_inconclusive() {
     let verdict = check_slow_history(3000, CpuLimits { runaway: GENEROUS, standstill: TIGHT });
-    assert!(matches!(verdict, Verdict::Inconclusive(_)), "{verdict:?}");
+    assert_matches!(verdict, Verdict::Inconclusive(_));
 }
 
 // ---- unchecked and missing answers ----

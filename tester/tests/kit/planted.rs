@@ -2,6 +2,7 @@
 //! server. One answer in their history is then replaced with a wrong one, which the check must
 //! find.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use kvapi::{Error, Version};
@@ -134,7 +135,7 @@ fn every_planted_violation_is_found() {
             for kind in ALL_KINDS {
                 let planted = plant(&ops, kind).unwrap_or_else(|| panic!("no place for {kind:?}"));
                 let verdict = judge_history(&planted);
-                assert!(matches!(verdict, Legality::Illegal(_)), "{kind:?}: {verdict:?}");
+                assert_matches!(verdict, Legality::Illegal(_), "{kind:?}");
             }
             harness.cleanup();
         });

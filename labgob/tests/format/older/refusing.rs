@@ -3,6 +3,8 @@
 //!
 //! Fingerprints ignore modules, so a module such as `old` stands for another build of a program.
 
+use std::assert_matches;
+
 use labgob::{Description, Error, decode, encode};
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +14,7 @@ use super::stored_description;
 #[test]
 fn an_older_definition_does_not_read_newer_values() {
     let bytes = encode(&second::Request::Read("x".into())).unwrap();
-    assert!(matches!(decode::<first::Request>(&bytes), Err(Error::WrongType { .. })));
+    assert_matches!(decode::<first::Request>(&bytes), Err(Error::WrongType { .. }));
 }
 
 #[test]
@@ -37,7 +39,7 @@ fn a_new_field_without_a_default_is_named() {
 
     let bytes = encode(&old::Item(vec![old::Part { size: 1 }])).unwrap();
     let error = decode::<Item>(&bytes).unwrap_err();
-    assert!(matches!(error, Error::NoDefault { name: "Part", field: "colour", .. }), "{error}");
+    assert_matches!(error, Error::NoDefault { name: "Part", field: "colour", .. });
 }
 
 /// Checks that the `new` definition of `T` refuses a `value` of the `old` one, and that their
@@ -49,7 +51,7 @@ macro_rules! assert_refused {
 
         let bytes = { use old::T; encode(&$value).unwrap() };
         let error = decode::<new::T>(&bytes).unwrap_err();
-        assert!(matches!(error, Error::WrongType { .. }), "{error}");
+        assert_matches!(error, Error::WrongType { .. });
 
         let stored = stored_description::<old::T>();
         let change = Description::of::<new::T>().check(&stored).unwrap_err();
@@ -122,7 +124,7 @@ fn a_type_with_another_name_is_refused() {
         B,
         C,
     }
-    assert!(matches!(decode::<T>(&encode(&U::A).unwrap()), Err(Error::WrongType { .. })));
+    assert_matches!(decode::<T>(&encode(&U::A).unwrap()), Err(Error::WrongType { .. }));
 }
 
 #[test]

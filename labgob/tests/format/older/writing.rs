@@ -4,6 +4,7 @@
 //! Fingerprints ignore modules, so each module stands for one build of a program. `first` and
 //! `third` are releases of one service, and some tests have an `old` build of their own.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use labgob::{Error, Fingerprint, NewFields, decode, encode, encode_as};
@@ -86,7 +87,7 @@ fn dropping_a_new_field_does_not_excuse_a_new_variant_before_it() {
     let write_old =
         |first, second| encode_like(&Engine { first, second }, &old_bytes, NewFields::Drop);
     assert_eq!(write_old(Mode::Slow, Mode::Fast).as_ref(), Ok(&old_bytes));
-    assert!(matches!(write_old(Mode::Fast, Mode::Fast), Err(Error::New { .. })));
+    assert_matches!(write_old(Mode::Fast, Mode::Fast), Err(Error::New { .. }));
 }
 
 /// `NewFields::Refuse` compares the value with a copy whose new fields have their defaults. That
@@ -125,6 +126,6 @@ fn only_the_new_fields_decide_whether_a_value_fits_an_older_definition() {
 
     // One item without the defaults is enough, even if it merely swaps their values.
     for (zero, one) in [(1, 1), (0, 0), (1, 0)] {
-        assert!(matches!(write(Item { count: 50, zero, one }), Err(Error::New { .. })));
+        assert_matches!(write(Item { count: 50, zero, one }), Err(Error::New { .. }));
     }
 }

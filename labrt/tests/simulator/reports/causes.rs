@@ -4,6 +4,7 @@
 //! ticking. Many tasks wait by then, so the simulator has to choose the wait that explains the
 //! others. Each test makes one typical mistake, and checks that it gets the blame.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ fn receive_forever() {
 /// leaves room for a wait to become suspicious, which takes 5 s.
 fn diagnosis_of(body: impl FnOnce() + Send + 'static) -> String {
     let failure = failure_of(Config::new(1).time_limit(Duration::from_secs(9)), body);
-    assert!(matches!(failure.kind, FailureKind::Deadlock | FailureKind::TimeLimit));
+    assert_matches!(failure.kind, FailureKind::Deadlock | FailureKind::TimeLimit);
     failure.message
 }
 

@@ -1,5 +1,7 @@
 //! A directory, and the disk that is opened on it, each serve one server at a time.
 
+use std::assert_matches;
+
 use labrt::Write;
 use labrt::files::SimFolder;
 use wal::OpenError;
@@ -10,8 +12,8 @@ use crate::open;
 fn a_directory_is_used_by_one_process() {
     let folder = SimFolder::new();
     let disk = open(&folder).unwrap();
-    assert!(matches!(open(&folder), Err(OpenError::Locked { .. })));
-    assert!(matches!(wal::check_on(&folder), Err(OpenError::Locked { .. })));
+    assert_matches!(open(&folder), Err(OpenError::Locked { .. }));
+    assert_matches!(wal::check_on(&folder), Err(OpenError::Locked { .. }));
 
     drop(disk);
     open(&folder).unwrap();

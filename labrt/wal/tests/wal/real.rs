@@ -1,6 +1,7 @@
 //! The log in a real directory: restarts, locks, and an operator who moves or deletes files while
 //! the server runs. A write must fail if the next start would not find it.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs::Permissions;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -40,7 +41,7 @@ fn files_keep_what_was_written() {
     for _ in 0..5 {
         let disk = open().unwrap();
         assert_eq!(content_of(&disk), expected);
-        assert!(matches!(open(), Err(OpenError::Locked { .. })));
+        assert_matches!(open(), Err(OpenError::Locked { .. }));
 
         for _ in 0..20 {
             let write = random_write(expected.records.len());
@@ -58,7 +59,7 @@ fn files_keep_what_was_written() {
 fn inspection_creates_no_directory() {
     let directory = tempfile::tempdir().unwrap();
     let missing = directory.path().join("missing");
-    assert!(matches!(wal::check(&missing), Err(OpenError::Io { .. })));
+    assert_matches!(wal::check(&missing), Err(OpenError::Io { .. }));
     assert!(!missing.exists());
 }
 
@@ -69,7 +70,7 @@ fn inspection_respects_a_lock_but_creates_none() {
     wal::check(directory.path()).unwrap();
     assert_eq!(files_in(directory.path()), BTreeMap::new());
     let _disk = wal::open(directory.path(), Options::default()).unwrap();
-    assert!(matches!(wal::check(directory.path()), Err(OpenError::Locked { .. })));
+    assert_matches!(wal::check(directory.path()), Err(OpenError::Locked { .. }));
 }
 
 /// A backup job often has nothing but read access to the directory of a running server. Root may
@@ -81,8 +82,8 @@ fn a_reader_without_write_access_respects_the_lock() {
     let read_only = Permissions::from_mode(0o444);
     std::fs::set_permissions(directory.path().join("lock"), read_only).unwrap();
 
-    assert!(matches!(wal::check(directory.path()), Err(OpenError::Locked { .. })));
-    assert!(matches!(wal::read(directory.path()), Err(OpenError::Locked { .. })));
+    assert_matches!(wal::check(directory.path()), Err(OpenError::Locked { .. }));
+    assert_matches!(wal::read(directory.path()), Err(OpenError::Locked { .. }));
 
     drop(disk);
     assert_eq!(wal::check(directory.path()).unwrap().entries, 1);
@@ -94,7 +95,7 @@ fn a_reader_keeps_a_server_out_but_not_another_reader() {
     drop(open_with_entry(directory.path(), SINGLE_FILE));
     let _reader = labrt::files::open(directory.path()).unwrap().lock_to_read("lock").unwrap();
 
-    assert!(matches!(wal::open(directory.path(), options()), Err(OpenError::Locked { .. })));
+    assert_matches!(wal::open(directory.path(), options()), Err(OpenError::Locked { .. }));
     assert_eq!(wal::check(directory.path()).unwrap().entries, 1);
 }
 

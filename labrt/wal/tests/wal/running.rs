@@ -5,6 +5,7 @@
 //! `verify` regularly to read a little more of them, and `missing_in` names those that have turned
 //! out to be gone or damaged.
 
+use std::assert_matches;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -134,7 +135,7 @@ fn a_write_to_a_moved_file_is_never_lost_silently() {
 
         // The next start refuses the directory, and finds everything once the file is back.
         let restarted = folder.after_power_cut();
-        assert!(matches!(open(&restarted), Err(wal::OpenError::Damaged { .. })));
+        assert_matches!(open(&restarted), Err(wal::OpenError::Damaged { .. }));
         restarted.rename("trash", SECOND_LOG).unwrap();
         assert_eq!(content_of(&open(&restarted).unwrap()), content_of(&disk));
     });

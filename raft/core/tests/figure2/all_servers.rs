@@ -11,6 +11,8 @@
 //! - `candidate_of(3, log)` is in a group of three, in the term after that of its last entry.
 //! - *Probes* are a new leader's first heartbeats.
 
+use std::assert_matches;
+
 use raft_core::consensus::{Config, RoleKind, Saved};
 use raft_core::messages::AppendOutcome::StaleTerm;
 use raft_core::messages::Reply;
@@ -154,7 +156,7 @@ fn what_an_answer_promises_is_in_the_same_effects_to_save() {
     assert_eq!(write.drop_front, 0);
     assert_eq!(write.append, indexes(2..=3));
     assert!(effects.save.header, "the new term is saved too");
-    assert!(matches!(effects.reply, Some(Reply::Append(_))));
+    assert_matches!(effects.reply, Some(Reply::Append(_)));
 }
 
 /// If nothing has changed, nothing is saved: heartbeats and repeated requests cost no disk write.

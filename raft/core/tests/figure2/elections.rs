@@ -7,6 +7,8 @@
 //! - `candidate_of(3, log)` is in a group of three, in the term after that of its last entry.
 //! - *Probes* are a new leader's first heartbeats. It is *synced* once all have been accepted.
 
+use std::assert_matches;
+
 use raft_core::consensus::RoleKind;
 use raft_core::messages::AppendOutcome::StaleTerm;
 use raft_core::messages::Request;
@@ -28,7 +30,7 @@ fn silence_begins_the_next_term() {
     assert_eq!(server.node.voted_for(), Some(S0));
 
     for peer in [S1, S2] {
-        assert!(matches!(effects.call_to(peer).request, Request::Vote(_)));
+        assert_matches!(effects.call_to(peer).request, Request::Vote(_));
     }
 }
 

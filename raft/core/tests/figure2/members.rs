@@ -9,6 +9,8 @@
 //! - `voters([S0, S1]).learners([S2])` is a membership. Its `entry()` is the log entry for it, and
 //!   its `sets()` are what a server reports as its members.
 
+use std::assert_matches;
+
 use raft_core::consensus::{
     ChangeRejected, Config, Event, Members, RoleKind, Saved, Servers, TransferRejected,
 };
@@ -379,7 +381,7 @@ fn learners_do_not_take_over() {
     let named = leader.step(Event::TransferLeadership { to: Some(S3) }).transfer;
     assert_eq!(named, Some(Err(TransferRejected::NotAPeer(S3))));
     let chosen = leader.step(Event::TransferLeadership { to: None }).transfer;
-    assert!(matches!(chosen, Some(Ok(S1 | S2))), "{chosen:?}");
+    assert_matches!(chosen, Some(Ok(S1 | S2)));
 
     // A learner ignores a TimeoutNow that was sent while it was still a voter.
     let mut learner = demoted_follower();
@@ -397,5 +399,5 @@ fn a_learner_that_is_being_refilled_gets_no_vote() {
     leader.receive_reply(heartbeats.call_to(S3), recovering_reply(T2, Matched, NONCE));
 
     let outcome = leader.change_members(&voters([S0, S1, S2, S3]).learners([S4])).outcome;
-    assert!(matches!(outcome, Err(ChangeRejected::Behind { .. })), "{outcome:?}");
+    assert_matches!(outcome, Err(ChangeRejected::Behind { .. }));
 }

@@ -12,6 +12,8 @@
 //! - `leader_of(3, log)` is in a group of three, in the term after that of its last entry.
 //! - *Probes* are a new leader's first heartbeats. It is *synced* once all have been accepted.
 
+use std::assert_matches;
+
 use raft_core::consensus::{Config, Event, Node, RestoreError, RoleKind, Saved};
 use raft_core::messages::AppendOutcome::Matched;
 use raft_core::timing::Time;
@@ -233,7 +235,7 @@ fn a_snapshot_of_another_term_than_the_base_is_an_error() {
 
     let earlier_term =
         Saved { base: at(3, T2), snapshot: Some(snapshot_at(3, T1)), ..saved_log(&[2]) };
-    assert!(matches!(restore(earlier_term), Err(RestoreError::BaseMismatch { .. })));
+    assert_matches!(restore(earlier_term), Err(RestoreError::BaseMismatch { .. }));
 }
 
 #[test]

@@ -14,6 +14,8 @@
 //! log position with index 3 and term 2. `heartbeat(T2).after(1, T1)` comes from a leader whose log
 //! has an entry, and a plain `heartbeat(T2)` from one whose log is empty.
 
+use std::assert_matches;
+
 use raft_core::consensus::{Config, Past, Recovery, RoleKind, Rules, Saved};
 use raft_core::messages::AppendOutcome::TooShort;
 use raft_core::messages::{Reply, Request, RequestVoteArgs, VoteKind};
@@ -85,7 +87,7 @@ fn an_empty_server_gives_no_vote_to_a_member() {
         let mut server = empty_server();
         let effects = server.receive(from_member(kind, T2, LOG_START));
         assert_eq!(effects.recovery, Some(Recovery::Begun));
-        assert!(matches!(effects.reply, Some(Reply::Vote(reply)) if !reply.granted));
+        assert_matches!(effects.reply, Some(Reply::Vote(reply)) if !reply.granted);
 
         // From now on, no server gets its vote, not even after another restart.
         assert!(!server.grants(from_non_member(VoteKind::Vote, T3, at(9, T2))));

@@ -17,6 +17,8 @@
 //! - `leader_of(3, log)` is in a group of three, in the term after that of its last entry.
 //! - *Probes* are a new leader's first heartbeats. It is *synced* once all have been accepted.
 
+use std::assert_matches;
+
 use raft_core::consensus::{
     Config, Effects, Event, Members, Node, Outgoing, Past, RestoreError, RoleKind, Saved, Servers,
 };
@@ -54,14 +56,14 @@ fn no_server_starts_with_an_id_out_of_range() {
         |config, saved| Node::restore(config, saved, Time::ZERO, &mut lowest_rng()).unwrap_err();
 
     let own_id_too_high = start_error(Config::new(S4, 3), saved_log(&[1]));
-    assert!(matches!(own_id_too_high, RestoreError::NotAMember { .. }));
+    assert_matches!(own_id_too_high, RestoreError::NotAMember { .. });
 
     let group_too_large = start_error(Config::new(S0, Servers::MOST + 1), saved_log(&[1]));
-    assert!(matches!(group_too_large, RestoreError::NotAMember { .. }));
+    assert_matches!(group_too_large, RestoreError::NotAMember { .. });
 
     let vote_too_high =
         start_error(Config::new(S0, 3), Saved { voted_for: Some(S4), ..saved_log(&[1]) });
-    assert!(matches!(vote_too_high, RestoreError::UnknownVote { .. }));
+    assert_matches!(vote_too_high, RestoreError::UnknownVote { .. });
 }
 
 /// A server that is removed and added again may return with another disk, so the leader must not

@@ -3,6 +3,8 @@
 //!
 //! With `--nocapture`, the tests print a table of the searches.
 
+use std::assert_matches;
+
 use raft_core::consensus::Rules;
 use raft_explore::{Limitation, Limits, Outcome, Plan, Progress, Start, switches};
 
@@ -200,6 +202,6 @@ fn a_majority_of_lost_disks_begins_no_second_history() {
         plan.start = start;
         plan.lost_disks = 2;
         let outcome = plan.explore(&mut |_| {});
-        assert!(matches!(outcome, Ok(Outcome::Complete { .. })), "{plan}: {outcome:?}");
+        assert_matches!(outcome, Ok(Outcome::Complete { .. }), "{plan}");
     }
 }

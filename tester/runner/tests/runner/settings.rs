@@ -1,5 +1,6 @@
 //! The `LAB_*` variables and their values.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use runner::{Backend, Mode, Settings, SettingsError};
@@ -98,7 +99,7 @@ fn bad_values_are_clear_errors() {
 #[test]
 fn a_sweep_cannot_pass_the_largest_seed() {
     let overflow = settings(&[("LAB_SEED", "18446744073709551615"), ("LAB_SEEDS", "2")]);
-    assert!(matches!(overflow, Err(SettingsError::SeedsOverflow { .. })));
+    assert_matches!(overflow, Err(SettingsError::SeedsOverflow { .. }));
 }
 
 #[test]

@@ -4,6 +4,8 @@
 //! change any verdict. All histories use one key: `append(1, 10..15, "a")` is an Append by client 1
 //! that is called at 10 ns and returns at 15 ns. For a Get, the text is what it has returned.
 
+use std::assert_matches;
+
 use kvapi::Error;
 use labrt::Instant;
 use tester::kv::{Answer, Legality, Op, Request, judge_append_history};
@@ -37,7 +39,7 @@ fn the_look_ahead_changes_no_verdict() {
             assert_eq!(verdict, Legality::Legal, "{number}: {ops:?}");
             legal += 1;
         } else {
-            assert!(matches!(verdict, Legality::Illegal(_)), "{number}: {verdict:?}, {ops:?}");
+            assert_matches!(verdict, Legality::Illegal(_), "{number}: {ops:?}");
             if shape == Shape::PutAppendsGet {
                 illegal_with_look_ahead += 1;
             }

@@ -3,6 +3,8 @@
 //! Each test runs an inner test against one server with a deliberate [`Flaw`], and inspects the
 //! text that the inner test would print.
 
+use std::assert_matches;
+
 use tester::kv::{GenericTest, Legality, Op, judge_history};
 
 use super::listed_file;
@@ -34,7 +36,7 @@ fn an_illegal_history_is_found_and_written() {
 
     let ops = Op::read_json_lines(&listed_file(&judgement, "history")).unwrap();
     assert_eq!(ops.len(), 20);
-    assert!(matches!(judge_history(&ops), Legality::Illegal(_)));
+    assert_matches!(judge_history(&ops), Legality::Illegal(_));
 }
 
 /// A line break in a key would cut the first line short, and a carriage return would overwrite it.

@@ -3,6 +3,7 @@
 //! An absent key has version 0. A Put names the version that it replaces, and succeeds only if that
 //! is the current one. So after `put("a", 0)`, the only legal read is `get("a", 1)`.
 
+use std::assert_matches;
 use std::ops::Range;
 
 use kvapi::{Error, Version};
@@ -63,7 +64,7 @@ fn assert_legal(calls: &[Call]) {
 
 #[track_caller]
 fn assert_illegal(calls: &[Call]) {
-    assert!(matches!(judge_sequence(calls), Legality::Illegal(_)));
+    assert_matches!(judge_sequence(calls), Legality::Illegal(_));
 }
 
 #[test]
@@ -98,7 +99,7 @@ fn an_uncertain_put_takes_effect_exactly_if_its_version_is_right() {
 #[test]
 fn a_client_that_overlaps_itself_is_undecided() {
     let ops = [put("a", 0).by(3, 0..10), get("a", 1).by(3, 5..15)];
-    assert!(matches!(judge_history(&ops), Legality::Undecided(_)));
+    assert_matches!(judge_history(&ops), Legality::Undecided(_));
 }
 
 /// A put that never returned may have taken effect at any time since its call, or not at all.
