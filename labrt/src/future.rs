@@ -11,10 +11,10 @@
 //! use labrt::future::{block_on, sleep, timeout};
 //!
 //! let run = labrt::sim::run(labrt::sim::Config::new(7), || {
-//!     block_on(timeout(Duration::from_secs(60), sleep(Duration::from_secs(3600))))
+//!     block_on(timeout(Duration::from_mins(1), sleep(Duration::from_hours(1))))
 //! });
 //! assert_eq!(run.result.unwrap(), None);
-//! assert_eq!(run.report.virtual_time, Duration::from_secs(60));
+//! assert_eq!(run.report.virtual_time, Duration::from_mins(1));
 //! ```
 //! In a simulation, a future must not use a runtime's timers, sockets or tasks. Combinators such as
 //! `join!` work, unless they draw random numbers, as tokio's `select!` does without `biased`.

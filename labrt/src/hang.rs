@@ -43,7 +43,7 @@ pub struct Limits {
 impl Limits {
     /// The defaults, with this limit for the whole run.
     pub fn new(total: Duration) -> Limits {
-        let minute = Duration::from_secs(60);
+        let minute = Duration::from_mins(1);
         Limits { lock: minute, silence: minute, total }
     }
 

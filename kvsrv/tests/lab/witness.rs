@@ -262,11 +262,10 @@ impl CheckedClerk {
 
     /// Checks that no request was repeated while its reply could still come in time.
     fn check_timeouts(&self, method: &str, key: &str, deadline: Instant, requests: &[SentRequest]) {
-        let mut pairs = requests.iter().zip(requests.iter().skip(1));
-        let early_retry = pairs.find(|(previous, retry)| {
+        let early_retry = requests.array_windows().find(|[previous, retry]| {
             retry.overlaps_previous && retry.sent_at < previous.sent_at + MIN_TIMEOUT
         });
-        let Some((previous, retry)) = early_retry else { return };
+        let Some([previous, retry]) = early_retry else { return };
 
         // A call that has run up to its deadline is exempt, since its last attempts may be shorter.
         if deadline - labrt::now() < MIN_TIMEOUT {

@@ -82,7 +82,7 @@ fn occurs_at_word_start(name: &str, wanted: &str) -> bool {
 /// What a name has in common in Go and in Rust: `basic4b` for `^TestBasic4B$` and for `basic_4b`.
 fn normalise(name: &str) -> String {
     let name = name.to_lowercase().replace(['_', '^', '$'], "");
-    name.strip_prefix("test").unwrap_or(&name).to_owned()
+    name.trim_prefix("test").to_owned()
 }
 
 /// The names that are most similar to `wanted`, for an error.

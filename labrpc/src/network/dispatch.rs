@@ -246,6 +246,6 @@ impl State {
 /// Calls `action` after `delay`, or at once if the delay is zero.
 pub(super) fn run_after(delay: Duration, action: impl FnOnce() + Send + 'static) {
     /// A century is longer than any run, and small enough that sums do not overflow.
-    const MAX_DELAY: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+    const MAX_DELAY: Duration = Duration::from_hours(100 * 365 * 24);
     if delay.is_zero() { action() } else { labrt::after(delay.min(MAX_DELAY), action) }
 }

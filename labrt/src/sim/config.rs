@@ -48,7 +48,7 @@ pub struct Stalls {
 
 impl Stalls {
     /// A stall is drawn as a number of microseconds, which has to fit into 32 bits.
-    const MAX_LENGTH: Duration = Duration::from_secs(3600);
+    const MAX_LENGTH: Duration = Duration::from_hours(1);
 
     /// Stalls a task at one in `one_in` of the points at which it could [pause](Pauses), provided
     /// that the source path of that point, or of the line that spawned the task, contains `folder`.

@@ -171,7 +171,7 @@ mod tests {
 
         let mut watchdog = Watchdog::new(&config, &progress);
         let checks_in_an_hour =
-            Duration::from_secs(3600).as_millis() / watchdog.interval().as_millis();
+            Duration::from_hours(1).as_millis() / watchdog.interval().as_millis();
         let mut is_content = || matches!(watchdog.check(), Verdict::KeepWaiting);
 
         let was_content_while_waiting = std::thread::scope(|scope| {

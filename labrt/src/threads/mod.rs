@@ -44,7 +44,7 @@ pub(crate) fn now() -> Duration {
 /// Converts a deadline to the system's clock. Deadlines more than a century ahead are moved to a
 /// century from now, because the system's clock cannot represent all of them.
 pub(crate) fn instant_at(deadline: Duration) -> Instant {
-    const CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+    const CENTURY: Duration = Duration::from_hours(100 * 365 * 24);
     Instant::now() + deadline.saturating_sub(now()).min(CENTURY)
 }
 

@@ -44,7 +44,7 @@ fn sleep_until_a_moment_that_has_passed_returns() {
 #[test]
 fn a_short_sleep_ends_during_a_long_one() {
     on_both(|| {
-        let long = labrt::spawn(|| labrt::sleep(Duration::from_secs(3600)));
+        let long = labrt::spawn(|| labrt::sleep(Duration::from_hours(1)));
         labrt::spawn(|| labrt::sleep(ms(3))).join().unwrap();
         assert!(!long.is_finished());
     });

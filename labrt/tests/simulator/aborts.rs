@@ -20,7 +20,7 @@ fn stderr_of_fatal_run(name: &str, config: Config, body: fn()) -> String {
 
     let child = in_child(&format!("aborts::{name}"));
     assert!(!child.status.success(), "the child has survived");
-    String::from_utf8_lossy(&child.stderr).into_owned()
+    String::from_utf8_lossy_owned(child.stderr)
 }
 
 /// If a destructor panics while its task is killed, Rust aborts the process. labrt cannot prevent

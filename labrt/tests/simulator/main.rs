@@ -47,7 +47,7 @@ fn in_child(name: &str) -> Output {
 /// The output of the child. Checks that the child has succeeded.
 fn output_of(child: Output) -> String {
     let text = [child.stdout, child.stderr].concat();
-    let text = String::from_utf8_lossy(&text).into_owned();
+    let text = String::from_utf8_lossy_owned(text);
     assert!(child.status.success(), "the child failed: {text}");
     text
 }

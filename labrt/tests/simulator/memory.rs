@@ -187,7 +187,7 @@ fn wait_with_deadlines(rounds: u32, silent: &channel::Receiver<()>, condition: &
 
         let (sender, receiver) = labrt::oneshot::channel();
         labrt::after(MOMENT, move || sender.send(1).unwrap());
-        assert_eq!(receiver.recv_timeout(Duration::from_secs(3600)), Ok(1));
+        assert_eq!(receiver.recv_timeout(Duration::from_hours(1)), Ok(1));
     }
 }
 

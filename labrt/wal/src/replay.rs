@@ -62,7 +62,7 @@ pub(crate) fn replay(
 /// The file numbers after the last gap, such as `[5, 6]` for `[2, 3, 5, 6]`. Files before a gap
 /// were removed, and a power cut has brought them back.
 pub(crate) fn after_last_gap(numbers: &[u64]) -> &[u64] {
-    let gap = numbers.windows(2).rposition(|pair| pair[0] + 1 != pair[1]);
+    let gap = numbers.array_windows().rposition(|&[number, next]| number + 1 != next);
     &numbers[gap.map_or(0, |gap| gap + 1)..]
 }
 

@@ -194,15 +194,15 @@ fn map_of(elements: Vec<Value>) -> Result<Value, String> {
 
 fn set_of(mut members: Vec<Value>) -> Result<Value, String> {
     members.sort();
-    match members.windows(2).find(|pair| pair[0] == pair[1]) {
-        Some(duplicates) => Err(format!("a set has the member {} twice", duplicates[0])),
+    match members.array_windows().find(|[member, next]| member == next) {
+        Some([member, _]) => Err(format!("a set has the member {member} twice")),
         None => Ok(Value::Set(members.into())),
     }
 }
 
 /// Parses a number. Clojure marks big integers with the suffix `N`, and exact decimals with `M`.
 fn parse_number(word: &str) -> Option<Value> {
-    let integer = word.strip_suffix('N').unwrap_or(word);
+    let integer = word.trim_suffix('N');
     if let Ok(number) = integer.parse() {
         return Some(Value::Int(number));
     }

@@ -69,13 +69,14 @@ fn choose_field(events: &[Event]) -> Result<Option<SortField>, Error> {
 /// The line at which `field` first decreases, among the events that have it.
 fn first_line_out_of_order(events: &[Event], field: SortField) -> Option<u32> {
     let numbered: Vec<&Event> = events.iter().filter(|event| field.of(event).is_some()).collect();
-    let inversion = numbered.windows(2).find(|pair| field.of(pair[0]) > field.of(pair[1]))?;
-    Some(inversion[1].line)
+    let [_, misplaced] =
+        numbered.array_windows().find(|[event, next]| field.of(event) > field.of(next))?;
+    Some(misplaced.line)
 }
 
 /// Rejects a repeated `:index`, which suggests that several histories were concatenated.
 fn check_unique_indexes(sorted: &[Event]) -> Result<(), Error> {
-    for (first, second) in sorted.iter().zip(sorted.iter().skip(1)) {
+    for [first, second] in sorted.array_windows() {
         if let Some(index) = first.index
             && second.index == Some(index)
         {
@@ -94,7 +95,7 @@ fn check_unique_indexes(sorted: &[Event]) -> Result<(), Error> {
 fn choose_unit(events: &[Event], sorted_by: Option<SortField>, notes: &mut Notes) -> Unit {
     let all_have_times = events.iter().all(|event| event.time.is_some_and(|time| time >= 0));
     let times_give_order = sorted_by == Some(SortField::Time)
-        || events.windows(2).all(|pair| pair[0].time < pair[1].time);
+        || events.array_windows().all(|[event, next]| event.time < next.time);
     if all_have_times && times_give_order {
         return Unit::Nanoseconds;
     }

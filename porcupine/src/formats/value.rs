@@ -70,10 +70,8 @@ impl Value {
     /// Builds a map from entries in any order. A duplicate key is an error.
     pub(super) fn map(mut entries: Vec<(Value, Value)>) -> Result<Value, String> {
         entries.sort();
-        for pair in entries.windows(2) {
-            if let [(key, _), (next_key, _)] = pair
-                && key == next_key
-            {
+        for [(key, _), (next_key, _)] in entries.array_windows() {
+            if key == next_key {
                 return Err(format!("duplicate field {key}"));
             }
         }

@@ -171,8 +171,10 @@ fn add_list_order<V>(
     let before_unread = graph.add_nodes(1);
     graph.add_edge(after_reads, before_unread);
 
-    for pair in append_order.windows(2).filter(|pair| pair[0] != pair[1]) {
-        graph.add_edge(pair[0], pair[1]);
+    for &[earlier, later] in
+        append_order.array_windows().filter(|[earlier, later]| earlier != later)
+    {
+        graph.add_edge(earlier, later);
     }
     if let Some(last) = append_order.last() {
         graph.add_edge(*last, after_reads);

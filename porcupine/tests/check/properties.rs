@@ -67,7 +67,7 @@ fn has_tied_operations(history: &History) -> bool {
         .map(|operation| (operation.client, operation.call))
         .collect();
     instants.sort_unstable();
-    instants.windows(2).any(|pair| pair[0] == pair[1])
+    instants.array_windows().any(|[instant, next]| instant == next)
 }
 
 fn config() -> ProptestConfig {

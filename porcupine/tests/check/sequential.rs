@@ -118,8 +118,8 @@ fn history_count() -> u64 {
 /// Whether a client makes a call at the instant of its previous return.
 fn has_touching_operations<I, O>(history: &[Operation<I, O>]) -> bool {
     let clients = entries_by_client(history);
-    let mut successive = clients.iter().flat_map(|entries| entries.windows(2));
-    successive.any(|pair| history[pair[0]].return_time() == Some(history[pair[1]].call))
+    let mut successive = clients.iter().flat_map(|entries| entries.array_windows());
+    successive.any(|&[entry, next]| history[entry].return_time() == Some(history[next].call))
 }
 
 /// Asserts that the checks agree with brute force, and that linearizability implies the rest.

@@ -190,8 +190,8 @@ pub(crate) fn check_truncation(before: &View, after: &View) -> Result<(), String
 
 /// A leader appends entries of its own term, which is the latest, so a log's terms never decrease.
 fn check_terms_ascend(server: usize, view: &View) -> Result<(), String> {
-    for (index, pair) in (2..).zip(view.log.windows(2)) {
-        if pair[0].term > pair[1].term {
+    for (index, [previous, entry]) in (2..).zip(view.log.array_windows()) {
+        if previous.term > entry.term {
             return Err(format!(
                 "log matching: entry {index} of S{server} has a lower term than the entry \
                  before it, which no leader's log can have"

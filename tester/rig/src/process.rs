@@ -94,7 +94,7 @@ fn read_in_background(output: ChildStdout, separator: u8) -> Receiver<String> {
     let (sender, lines) = sync_channel(UNREAD_LINES);
     std::thread::spawn(move || {
         for line in BufReader::new(output).split(separator).map_while(Result::ok) {
-            if sender.send(String::from_utf8_lossy(&line).into_owned()).is_err() {
+            if sender.send(String::from_utf8_lossy_owned(line)).is_err() {
                 break;
             }
         }
@@ -124,7 +124,7 @@ pub fn kill(signal: &str, id: impl Display) -> Command {
 pub fn succeeds(command: &mut Command) -> String {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     assert!(output.status.success(), "{command:?}\n{}", text(&output));
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    String::from_utf8_lossy_owned(output.stdout)
 }
 
 /// The standard output of a command, followed by its standard error.

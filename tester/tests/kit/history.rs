@@ -98,7 +98,7 @@ impl porcupine::Model for Echo {
 #[test]
 fn a_later_failure_does_not_hide_a_wrong_answer() {
     let ends: [fn(); 2] =
-        [|| tester::fatal!("a call has no answer"), || labrt::sleep(Duration::from_secs(3600))];
+        [|| tester::fatal!("a call has no answer"), || labrt::sleep(Duration::from_hours(1))];
     for end in ends {
         let run_with_answer = |answer: u64| {
             tester::verdicts::run(Backend::Sim, 1, &TestOptions::default(), move || {

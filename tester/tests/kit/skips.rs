@@ -20,7 +20,7 @@ fn begin_test() -> Cluster {
 fn relies_on_a_clock() {
     let cluster = begin_test();
     let group = cluster.group(0);
-    let hour = Duration::from_secs(3600);
+    let hour = Duration::from_hours(1);
 
     group.jump_clock(0, 2 * hour);
     assert!(group.node(0).enter(labrt::now) > labrt::now() + hour);

@@ -195,7 +195,7 @@ fn a_crash_while_the_disk_hangs_loses_the_write() {
 #[test]
 fn writes_take_times_from_the_whole_range() {
     // 200 writes of up to 5 s each need more than the default time limit.
-    let run = sim::run(Config::new(1).time_limit(Duration::from_secs(3600)), || {
+    let run = sim::run(Config::new(1).time_limit(Duration::from_hours(1)), || {
         let disk = Persister::new();
         disk.set_write_times(ms(5)..=ms(5000));
         let durations: Vec<Duration> = (0..200).map(|_| timed_append(&disk, "a")).collect();

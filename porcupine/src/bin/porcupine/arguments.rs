@@ -190,7 +190,7 @@ fn parse_size(text: &str) -> Result<usize> {
 /// Parses `OLD=NEW` into the two names.
 fn parse_rename(text: &str) -> Result<(String, String)> {
     // EDN keywords begin with a colon, which is not part of the name.
-    let name = |name: &str| name.strip_prefix(':').unwrap_or(name).to_owned();
+    let name = |name: &str| name.trim_prefix(':').to_owned();
     match text.split_once('=').map(|(old, new)| (name(old), name(new))) {
         Some((old, new)) if !old.is_empty() && !new.is_empty() => Ok((old, new)),
         _ => {

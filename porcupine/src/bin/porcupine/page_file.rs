@@ -48,5 +48,5 @@ pub(crate) fn check_replaceable(args: &CheckArgs) -> Result<()> {
 fn read_start(path: &Path) -> std::io::Result<String> {
     let mut bytes = Vec::new();
     File::open(path)?.take(INSPECTED_BYTES).read_to_end(&mut bytes)?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(String::from_utf8_lossy_owned(bytes))
 }

@@ -79,7 +79,7 @@ impl Readable for ListAppend<Value, Value> {
 pub fn one_list_each(records: &Records) -> bool {
     records.records.iter().all(|record| {
         parse_transaction(&record.value)
-            .is_ok_and(|steps| steps.windows(2).all(|pair| pair[0].key == pair[1].key))
+            .is_ok_and(|steps| steps.array_windows().all(|[step, next]| step.key == next.key))
     })
 }
 

@@ -44,21 +44,21 @@ fn a_deaf_leader_breaks_the_paper_s_availability() {
 /// With the usual rules, the oracle has no complaint about faults that last for a long time.
 #[test]
 fn nemesis_ten_minutes() {
-    run_with_lasting_faults(Duration::from_secs(600));
+    run_with_lasting_faults(Duration::from_mins(10));
 }
 
 /// The same for long enough to show a slow leak.
 #[test]
 #[ignore = "endurance"]
 fn nemesis_two_hours() {
-    run_with_lasting_faults(Duration::from_secs(2 * 3600));
+    run_with_lasting_faults(Duration::from_hours(2));
 }
 
 /// For all this time, one server receives nothing and another one has a slow disk. All rates stay
 /// constant, and no queue grows.
 fn run_with_lasting_faults(time: Duration) {
     // The extra minute is for the checks after the faults.
-    let limit = time + Duration::from_secs(60);
+    let limit = time + Duration::from_mins(1);
     lab_test!(TestOptions::default().time_limit(limit), move || {
         let permanent = |kind| Fault { at_ms: 0, lasts_ms: time.as_millis() as u64, kind };
         let schedule = Schedule {

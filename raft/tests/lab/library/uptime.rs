@@ -10,7 +10,7 @@ use super::start_tuned;
 use crate::harness::Fixture;
 use crate::servers::{Peers, Snapshots};
 
-const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+const YEAR: Duration = Duration::from_hours(365 * 24);
 
 /// Deadlines are counted in milliseconds since the start. A counter of 32 bits would overflow after
 /// 49.7 days, and there would be no more elections.

@@ -33,7 +33,7 @@ impl Schedule {
     pub const MOST_SERVERS: usize = 99;
     /// The longest duration. A test of more than 80 s needs a longer time limit than usual, because
     /// the liveness phase follows.
-    pub const LONGEST: Duration = Duration::from_secs(24 * 3600);
+    pub const LONGEST: Duration = Duration::from_hours(24);
 
     /// Checks that the schedule can be executed.
     ///

@@ -80,8 +80,8 @@ impl Draft<'_> {
         let Some(latest) = states.last() else { return };
 
         let truncation = states
-            .windows(2)
-            .map(|pair| Truncation { before: pair[0], after: pair[1] })
+            .array_windows()
+            .map(|&[before, after]| Truncation { before, after })
             .rfind(|Truncation { before, after }| after.last.index < before.last.index);
 
         if self.evidence.topics.contains(&Topic::SavedLog) {

@@ -109,7 +109,7 @@ impl<'a> Writes<'a> {
         values.sort_unstable();
 
         let has_empty_value = values.first() == Some(&"");
-        if has_empty_value || values.windows(2).any(|pair| pair[1].starts_with(pair[0])) {
+        if has_empty_value || values.array_windows().any(|&[value, next]| next.starts_with(value)) {
             return Err(NotAccepted::Undecided);
         }
         Ok(Writes { predecessors: vec![None; values.len() + 1], values })
