@@ -34,8 +34,17 @@ pub fn runs_folder() -> PathBuf {
 /// The target directory that contains a program. With `cargo build --target`, cargo also marks the
 /// subdirectory for that platform, so the outer one has to be chosen.
 fn target_of(program: &Path) -> Option<PathBuf> {
-    let inner = program.ancestors().find(|folder| is_marked(folder))?;
+    let Some(inner) = program.ancestors().find(|folder| is_marked(folder)) else {
+        return unmarked_target_of(program).map(Path::to_path_buf);
+    };
     inner.ancestors().take_while(|folder| is_marked(folder)).last().map(Path::to_path_buf)
+}
+
+/// With `build.build-dir`, a target directory that cargo did not create has no marker. But cargo
+/// always makes a directory for examples beside the programs.
+fn unmarked_target_of(program: &Path) -> Option<&Path> {
+    let profile = program.parent()?;
+    if profile.join("examples").is_dir() { profile.parent() } else { None }
 }
 
 fn target_above_current_dir() -> Option<PathBuf> {
@@ -107,5 +116,14 @@ mod tests {
         let folder = temporary.path();
         fs::write(folder.join(".rustc_info.json"), "{}").unwrap();
         assert_eq!(target_of(&folder.join("debug/build/raft/0a/out/lab")), Some(folder.to_owned()));
+    }
+
+    /// Cargo leaves this behind in a mounted volume if `build.build-dir` is elsewhere.
+    #[test]
+    fn a_target_folder_without_a_marker_is_found_by_its_layout() {
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = temporary.path();
+        fs::create_dir_all(folder.join("debug/examples")).unwrap();
+        assert_eq!(target_of(&folder.join("debug/lab")), Some(folder.to_owned()));
     }
 }
