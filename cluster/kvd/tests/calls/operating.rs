@@ -227,7 +227,7 @@ fn terminate_child_of(unshare: &Process) {
 /// In a container, the server is process 1, which gets only the signals that it handles.
 #[test]
 fn process_1_obeys_sigterm_before_and_after_it_has_started() {
-    let trial = as_process_1("true").output();
+    let trial = as_process_1(Path::new("true")).output();
     if !trial.is_ok_and(|output| output.status.success()) {
         return println!("SKIPPED: a PID namespace needs unshare and root");
     }

@@ -59,7 +59,7 @@ impl Page {
     }
 
     fn navigate(&self, browser: &mut Browser, visit: &str, fragment: &str) {
-        let path = rig::temporary_folder().join(&self.file_name);
+        let path = rig::temporary_folder().join(self.file_name);
         std::fs::write(&path, &self.html).unwrap();
 
         let url = format!("file://{}?{visit}#{fragment}", path.display());
