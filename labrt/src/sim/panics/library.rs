@@ -47,6 +47,33 @@ impl LibraryPanic {
 /// line would look like two causes in the tests of two crates.
 fn relative_to_workspace(place: &str) -> Option<String> {
     let path = std::path::absolute(Path::new(place)).ok()?;
-    let workspace = path.ancestors().find(|folder| folder.join("Cargo.lock").is_file())?;
-    Some(path.strip_prefix(workspace).ok()?.display().to_string())
+    let relative = match workspace_of(&path) {
+        Some(workspace) => path.strip_prefix(workspace).ok()?,
+        None => within_moved_workspace(&path, workspace_of(&std::env::current_dir().ok()?)?)?,
+    };
+    Some(relative.display().to_string())
+}
+
+fn workspace_of(path: &Path) -> Option<&Path> {
+    path.ancestors().find(|folder| folder.join("Cargo.lock").is_file())
+}
+
+/// The longest end of `place` that names a file of `workspace`. A backtrace has the paths at which
+/// the program was built, and cargo does not rebuild a workspace that has been moved.
+fn within_moved_workspace<'p>(place: &'p Path, workspace: &Path) -> Option<&'p Path> {
+    let (file_name, _line) = place.file_name()?.to_str()?.split_once(':')?;
+    let ends = place.ancestors().skip(1).filter_map(|folder| place.strip_prefix(folder).ok());
+    ends.filter(|end| workspace.join(end).with_file_name(file_name).is_file()).last()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::relative_to_workspace;
+
+    #[test]
+    fn a_place_in_a_workspace_that_has_moved_is_found_in_the_present_one() {
+        let place = format!("{}:12:5", file!());
+        assert_eq!(relative_to_workspace(&format!("/gone/labs/{place}")), Some(place));
+        assert_eq!(relative_to_workspace("/gone/labs/src/no_such_file.rs:12:5"), None);
+    }
 }
