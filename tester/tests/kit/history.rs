@@ -3,6 +3,7 @@
 //! A slow check must not be mistaken for an endless loop. And a test must not pass if its answers
 //! were never checked, or if it has got none.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use porcupine::Step;
@@ -74,7 +75,7 @@ fn a_long_check_is_not_a_runaway() {
 #[test]
 fn a_check_that_reaches_the_standstill_limit_is_inconclusive() {
     let verdict = check_slow_history(3000, CpuLimits { runaway: GENEROUS, standstill: TIGHT });
-    assert!(matches!(verdict, Verdict::Inconclusive(_)), "{verdict:?}");
+    assert_matches!(verdict, Verdict::Inconclusive(_));
 }
 
 // ---- unchecked and missing answers ----
@@ -97,7 +98,7 @@ impl porcupine::Model for Echo {
 #[test]
 fn a_later_failure_does_not_hide_a_wrong_answer() {
     let ends: [fn(); 2] =
-        [|| tester::fatal!("a call has no answer"), || labrt::sleep(Duration::from_secs(3600))];
+        [|| tester::fatal!("a call has no answer"), || labrt::sleep(Duration::from_hours(1))];
     for end in ends {
         let run_with_answer = |answer: u64| {
             tester::verdicts::run(Backend::Sim, 1, &TestOptions::default(), move || {
