@@ -7,13 +7,13 @@ use tonic::Status;
 
 use crate::json::{self, Json};
 use crate::routes::{into_request, read_json};
-use crate::{Backend, Request, Response, Role, Share, size};
+use crate::{Backend, Payload, Request, Response, Role, Share, size};
 
 /// The initial size of the buffer for an answer in JSON, which is enough for a small one.
 const JSON_BUFFER_BYTES: usize = 256;
 
 /// Writes the answer to a call as JSON.
-pub(crate) type WriteJson = fn(Response) -> Result<Vec<u8>, Status>;
+pub(crate) type WriteJson = fn(Response) -> Result<Payload, Status>;
 
 /// Executes the call with this path of etcd's JSON gateway, such as `/v3/kv/range`. The caller has
 /// found out the client's `role`. The call's memory is charged to `share`, and its answer is JSON
@@ -24,7 +24,7 @@ pub fn call_json(
     path: &str,
     body: &[u8],
     share: &Share,
-    on_result: impl FnOnce(Result<Vec<u8>, Status>) + Send + 'static,
+    on_result: impl FnOnce(Result<Payload, Status>) + Send + 'static,
 ) {
     let (request, write) = match read_json(path, body) {
         Ok(call) => call,
@@ -45,7 +45,7 @@ where
 {
     size::check_json(body)?;
     let write: WriteJson = |answer| {
-        let mut text = Vec::with_capacity(JSON_BUFFER_BYTES);
+        let mut text = Payload::from(Vec::with_capacity(JSON_BUFFER_BYTES));
         Answer::try_from(answer)?.write_json(&mut text);
         Ok(text)
     };

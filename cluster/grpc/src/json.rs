@@ -9,11 +9,12 @@
 
 mod macros;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD as BASE64, STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use heck::ToSnakeCase as _;
+use prost::bytes::Bytes;
 use serde_json::{Map, Value};
 use tonic::Status;
+
+use crate::{Payload, base64};
 
 pub(crate) use macros::{identical_messages, json_name, messages, oneofs};
 
@@ -36,8 +37,8 @@ pub trait Json: Sized {
 
     /// Appends the text of [`to_json`](Json::to_json). Messages write it without the [`Value`],
     /// which needs a kilobyte for each key of a range.
-    fn write_json(&self, out: &mut Vec<u8>) {
-        let _ = serde_json::to_writer(out, &self.to_json()); // writing to a Vec cannot fail
+    fn write_json(&self, out: &mut Payload) {
+        let _ = serde_json::to_writer(out.tail(), &self.to_json()); // writing to a Vec cannot fail
     }
 }
 
@@ -50,21 +51,22 @@ pub(crate) trait Field: Sized {
     fn insert_into(&self, name: &str, out: &mut Map<String, Value>);
 
     /// Appends the field to the text of an unfinished object.
-    fn write_text(&self, name: &str, out: &mut Vec<u8>) {
+    fn write_text(&self, name: &str, out: &mut Payload) {
         let mut fields = Map::new();
         self.insert_into(name, &mut fields);
         for (name, value) in fields {
             begin_field(&name, out);
-            let _ = serde_json::to_writer(&mut *out, &value); // writing to a Vec cannot fail
+            let _ = serde_json::to_writer(out.tail(), &value); // writing to a Vec cannot fail
         }
     }
 }
 
 /// Appends a name, which needs no escapes, to the text of an unfinished object.
-pub(crate) fn begin_field(name: &str, out: &mut Vec<u8>) {
-    let comma: &[u8] = if out.last() == Some(&b'{') { b"" } else { b"," };
+pub(crate) fn begin_field(name: &str, out: &mut Payload) {
+    let text = out.tail();
+    let comma: &[u8] = if text.last() == Some(&b'{') { b"" } else { b"," };
     for part in [comma, b"\"", name.as_bytes(), b"\":"] {
-        out.extend_from_slice(part);
+        text.extend_from_slice(part);
     }
 }
 
@@ -105,28 +107,39 @@ fn is_snake_case(name: &str) -> bool {
     !name.bytes().any(|letter| letter.is_ascii_uppercase())
 }
 
-/// Decodes either alphabet of base64, with or without padding.
-fn decode_base64(text: &str) -> Option<Vec<u8>> {
-    let unpadded = text.trim_end_matches('=');
-    STANDARD_NO_PAD.decode(unpadded).or_else(|_| URL_SAFE_NO_PAD.decode(unpadded)).ok()
-}
-
 impl Json for Vec<u8> {
     fn from_json(value: Value) -> Result<Vec<u8>, String> {
         value
             .as_str()
-            .and_then(decode_base64)
+            .and_then(base64::decode)
             .ok_or_else(|| "must be a string in base64".to_owned())
     }
 
     fn to_json(&self) -> Value {
-        BASE64.encode(self).into()
+        base64::encode(self).into()
     }
 
-    fn write_json(&self, out: &mut Vec<u8>) {
-        for part in ["\"", &BASE64.encode(self), "\""] {
-            out.extend_from_slice(part.as_bytes());
-        }
+    fn write_json(&self, out: &mut Payload) {
+        out.tail().push(b'"');
+        base64::append(self, out.tail());
+        out.tail().push(b'"');
+    }
+}
+
+/// A value, which may be too long to copy.
+impl Json for Bytes {
+    fn from_json(value: Value) -> Result<Bytes, String> {
+        Vec::from_json(value).map(Bytes::from)
+    }
+
+    fn to_json(&self) -> Value {
+        base64::encode(self).into()
+    }
+
+    fn write_json(&self, out: &mut Payload) {
+        out.tail().push(b'"');
+        out.push_base64(self);
+        out.tail().push(b'"');
     }
 }
 
@@ -181,7 +194,7 @@ impl<T: Json + Default + PartialEq> Field for T {
         }
     }
 
-    fn write_text(&self, name: &str, out: &mut Vec<u8>) {
+    fn write_text(&self, name: &str, out: &mut Payload) {
         if *self != T::default() {
             begin_field(name, out);
             self.write_json(out);
@@ -202,7 +215,7 @@ impl<T: Json> Field for Option<T> {
         }
     }
 
-    fn write_text(&self, name: &str, out: &mut Vec<u8>) {
+    fn write_text(&self, name: &str, out: &mut Payload) {
         if let Some(value) = self {
             begin_field(name, out);
             value.write_json(out);
@@ -227,14 +240,14 @@ impl<T: Json> Field for Vec<T> {
         }
     }
 
-    fn write_text(&self, name: &str, out: &mut Vec<u8>) {
+    fn write_text(&self, name: &str, out: &mut Payload) {
         if !self.is_empty() {
             begin_field(name, out);
             for (index, element) in self.iter().enumerate() {
-                out.push(if index == 0 { b'[' } else { b',' });
+                out.tail().push(if index == 0 { b'[' } else { b',' });
                 element.write_json(out);
             }
-            out.push(b']');
+            out.tail().push(b']');
         }
     }
 }

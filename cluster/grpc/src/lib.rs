@@ -9,18 +9,22 @@
 //! [`call_json`] executes the same calls for a client that sends them as JSON over another
 //! transport. A call that does not exist is answered with `Unimplemented` and its name.
 //!
-//! The requests and answers of all connections share a [`Budget`] of memory.
+//! The requests and answers of all connections share a [`Budget`] of memory. An answer is a
+//! [`Payload`], which does not copy long values.
 #![doc(hidden)] // internal: not part of the API reference, and may change in any release
 #![forbid(unsafe_code)]
 
 mod backend;
+mod base64;
 mod budget;
 mod call;
 mod gateway;
 mod json;
 mod limits;
 pub mod messages;
+mod payload;
 mod progress;
+mod protobuf;
 mod role;
 mod routes;
 mod server;
@@ -31,6 +35,8 @@ pub use budget::{Budget, Share};
 pub use gateway::call_json;
 pub use json::Json;
 pub use limits::Limits;
+pub use payload::Payload;
+pub use prost::bytes::Bytes;
 pub use role::Role;
 pub use routes::{Request, Response};
 pub use server::Server;

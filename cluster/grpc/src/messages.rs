@@ -13,7 +13,9 @@
 //! An `i32` is an enumeration, whose names are in `json::variant_names`.
 
 use prost::Enumeration;
+use prost::bytes::Bytes;
 
+use crate::Payload;
 use crate::json::{
     Field, Fields, Json, begin_field, identical_messages, json_name, messages, oneofs,
 };
@@ -33,7 +35,7 @@ messages! {
         pub create_revision: i64 = (int64, tag = 2),
         pub mod_revision: i64 = (int64, tag = 3),
         pub version: i64 = (int64, tag = 4),
-        pub value: Vec<u8> = (bytes = "vec", tag = 5),
+        pub value: Bytes = (bytes = "bytes", tag = 5),
         pub lease: i64 = (int64, tag = 6),
     }
 
@@ -65,7 +67,7 @@ messages! {
     /// Writes one key. `prev_kv` asks for its previous state in the response.
     pub struct PutRequest {
         pub key: Vec<u8> = (bytes = "vec", tag = 1),
-        pub value: Vec<u8> = (bytes = "vec", tag = 2),
+        pub value: Bytes = (bytes = "bytes", tag = 2),
         pub lease: i64 = (int64, tag = 3),
         pub prev_kv: bool = (bool, tag = 4),
         pub ignore_value: bool = (bool, tag = 5),
@@ -302,7 +304,7 @@ mod tests {
     /// The bytes that etcd's own client sends for `etcdctl put foo bar`.
     #[test]
     fn messages_have_etcds_bytes() {
-        let put = PutRequest { key: b"foo".into(), value: b"bar".into(), ..Default::default() };
+        let put = PutRequest { key: b"foo".into(), value: "bar".into(), ..Default::default() };
         assert_eq!(put.encode_to_vec(), b"\x0a\x03foo\x12\x03bar");
         assert_eq!(PutRequest::decode(&b"\x0a\x03foo\x12\x03bar"[..]), Ok(put));
     }
@@ -322,7 +324,7 @@ mod tests {
             "failure": [{"request_delete_range": {"key": "Zm9v"}}]}"#;
         let txn: TxnRequest = read(text).unwrap();
         assert_eq!(txn.compare[0].operand, Some(CompareOperand::ModRevision(2)));
-        let put = PutRequest { key: b"foo".into(), value: b"bar".into(), ..Default::default() };
+        let put = PutRequest { key: b"foo".into(), value: "bar".into(), ..Default::default() };
         assert_eq!(txn.success[0].request, Some(RequestKind::Put(put)));
         assert_eq!(read::<TxnRequest>(txn.to_json().to_string().as_bytes()).unwrap(), txn);
 
@@ -335,12 +337,13 @@ mod tests {
         assert_eq!(answer.to_json(), serde_json::json!({ "responses": responses }));
 
         // `write_json` produces the same JSON as `to_json`.
-        let mut request = Vec::new();
-        let mut response = Vec::new();
+        let mut request = Payload::default();
+        let mut response = Payload::default();
         txn.write_json(&mut request);
         answer.write_json(&mut response);
-        let parse = |text| serde_json::from_slice::<serde_json::Value>(text).unwrap();
-        assert_eq!((parse(&request), parse(&response)), (txn.to_json(), answer.to_json()));
+        let parse =
+            |text: Payload| serde_json::from_slice::<serde_json::Value>(&text.into_vec()).unwrap();
+        assert_eq!((parse(request), parse(response)), (txn.to_json(), answer.to_json()));
     }
 
     #[test]

@@ -14,28 +14,26 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use hyper::body::{Body as _, Bytes, Frame, Incoming};
-use prost::Message;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::{self, HeaderMap, HeaderValue};
 
 use super::CALL_BYTES;
-use crate::progress::Progress;
-use crate::{Share, no_room, size, unsupported};
+use crate::payload::PIECE_BYTES;
+use crate::progress::{OpenCall, Progress};
+use crate::protobuf::Protobuf;
+use crate::{Payload, Share, no_room, size, unsupported};
 
 /// The bytes before each message.
-pub(super) const PREFIX_BYTES: usize = 5;
+const PREFIX_BYTES: usize = 5;
 
-/// HTTP/2 gets an answer in pieces of this many bytes, so that a slow reader shows progress.
-const PIECE_BYTES: usize = 64 << 10;
-
-/// Reads the first message of a call, with its prefix. Its length is checked, and charged to
+/// Reads the first message of a call, without its prefix. Its length is checked, and charged to
 /// `share`, before the rest is read.
 pub(super) async fn read_message(
     body: &mut Incoming,
     max_bytes: usize,
     share: &Share,
-) -> Result<Vec<u8>, Status> {
+) -> Result<Bytes, Status> {
     let mut bytes = Vec::new();
     let length = loop {
         bytes.extend_from_slice(&next_data(body).await?);
@@ -51,8 +49,7 @@ pub(super) async fn read_message(
     while bytes.len() < length {
         bytes.extend_from_slice(&next_data(body).await?);
     }
-    bytes.truncate(length);
-    Ok(bytes)
+    Ok(Bytes::from(bytes).slice(PREFIX_BYTES..length))
 }
 
 /// The next bytes of a request that must not end yet.
@@ -76,20 +73,48 @@ fn message_length(prefix: [u8; PREFIX_BYTES], max_bytes: usize) -> Result<usize,
 }
 
 /// Encodes the length prefix, followed by the message.
-pub(super) fn encode_message(message: &impl Message) -> Vec<u8> {
+pub(super) fn encode_message(message: impl Protobuf) -> Payload {
     let length = message.encoded_len();
-    let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
-    bytes.push(0); // not compressed
-    bytes.extend_from_slice(&(length as u32).to_be_bytes());
-    // Encoding into a Vec cannot fail.
-    let _ = message.encode(&mut bytes);
-    bytes
+    let mut prefix = Vec::with_capacity(PREFIX_BYTES + length.min(PIECE_BYTES));
+    prefix.push(0); // not compressed
+    prefix.extend_from_slice(&(length as u32).to_be_bytes());
+
+    let mut payload = Payload::from(prefix);
+    message.write_protobuf(&mut payload);
+    payload.tail().shrink_to_fit(); // the budget would be charged for the spare capacity too
+    payload
+}
+
+/// While this exists, a call keeps its memory and counts as open.
+pub(super) struct UnsentAnswer {
+    _share: Share,
+    _call: OpenCall,
+}
+
+impl UnsentAnswer {
+    pub(super) fn new(share: Share, call: OpenCall) -> UnsentAnswer {
+        UnsentAnswer { _share: share, _call: call.answered() }
+    }
+}
+
+/// Some bytes of an answer. HTTP/2 drops this value after it has sent them.
+struct Piece {
+    bytes: Bytes,
+    _unsent: Arc<UnsentAnswer>,
+}
+
+impl AsRef<[u8]> for Piece {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 /// The message and the trailers of an answer.
 struct AnswerBody {
-    message: Bytes,
+    message: Payload,
     trailers: Option<HeaderMap>,
+    /// Shared with the pieces, so that it lasts until the last of them has been sent.
+    unsent: Arc<UnsentAnswer>,
     progress: Arc<Progress>,
 }
 
@@ -101,23 +126,29 @@ impl hyper::body::Body for AnswerBody {
         self: Pin<&mut Self>,
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let AnswerBody { message, trailers, progress } = self.get_mut();
+        let AnswerBody { message, trailers, unsent, progress } = self.get_mut();
         if message.is_empty() {
             return Poll::Ready(trailers.take().map(Frame::trailers).map(Ok));
         }
         progress.note_piece_taken();
-        let piece = message.split_to(message.len().min(PIECE_BYTES));
-        Poll::Ready(Some(Ok(Frame::data(piece))))
+        let piece = Piece { bytes: message.take_slice(PIECE_BYTES), _unsent: Arc::clone(unsent) };
+        Poll::Ready(Some(Ok(Frame::data(Bytes::from_owner(piece)))))
     }
 }
 
 /// The HTTP response that carries one encoded message.
 pub(super) fn respond(
-    message: Bytes,
+    message: Payload,
     trailers: HeaderMap,
+    unsent: UnsentAnswer,
     progress: &Arc<Progress>,
 ) -> http::Response<Body> {
-    let body = AnswerBody { message, trailers: Some(trailers), progress: Arc::clone(progress) };
+    let body = AnswerBody {
+        message,
+        trailers: Some(trailers),
+        unsent: Arc::new(unsent),
+        progress: Arc::clone(progress),
+    };
     let mut response = http::Response::new(Body::new(body));
     let kind = HeaderValue::from_static("application/grpc");
     response.headers_mut().insert(http::header::CONTENT_TYPE, kind);

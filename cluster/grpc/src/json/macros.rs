@@ -11,7 +11,8 @@
 //! The parentheses become the field's `#[prost(..)]` attribute. `=>` gives its name in JSON, if
 //! that differs. The JSON code is one call of [`Field`](super::Field) for each field.
 //!
-//! The generated code expects `Json`, `Field`, `Fields`, `begin_field` and these macros in scope.
+//! The generated code expects `Json`, `Field`, `Fields`, `Payload`, `begin_field` and these macros
+//! in scope.
 
 /// Declares messages for protobuf and for JSON. Each field has its options for prost in
 /// parentheses.
@@ -44,10 +45,10 @@ macro_rules! messages {
                 out.into()
             }
 
-            fn write_json(&self, out: &mut Vec<u8>) {
-                out.push(b'{');
+            fn write_json(&self, out: &mut Payload) {
+                out.tail().push(b'{');
                 $(Field::write_text(&self.$field, json_name!($field $($name)?), out);)*
-                out.push(b'}');
+                out.tail().push(b'}');
             }
         }
     )*};
@@ -106,7 +107,7 @@ macro_rules! oneofs {
                 }
             }
 
-            fn write_text(&self, _: &str, out: &mut Vec<u8>) {
+            fn write_text(&self, _: &str, out: &mut Payload) {
                 match self {
                     $(Some($choice::$variant(value)) => {
                         begin_field($name, out);

@@ -7,8 +7,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use grpc::Payload;
 use mio::Waker;
 use parking_lot::Mutex;
+
+use crate::store::Bytes;
 
 /// Identifies the connection that waits for an answer. Slots are reused, serial numbers are not.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,7 +25,7 @@ pub(crate) struct ConnectionId {
 /// Bytes to send to a client.
 #[derive(Debug, Default)]
 pub struct Output {
-    pub bytes: Vec<u8>,
+    pub bytes: Payload,
     /// Whether to close the connection after sending them.
     pub close: bool,
     /// How many bytes of input this answer consumes, in addition to those consumed when the request
@@ -30,9 +33,19 @@ pub struct Output {
     pub used: usize,
 }
 
-impl From<Vec<u8>> for Output {
-    fn from(bytes: Vec<u8>) -> Output {
-        Output { bytes, ..Output::default() }
+impl<T: Into<Payload>> From<T> for Output {
+    fn from(bytes: T) -> Output {
+        Output { bytes: bytes.into(), ..Output::default() }
+    }
+}
+
+/// Lets an answer hold a value of the store without copying it. [`Bytes`] itself cannot implement
+/// `AsRef`, because it can be created from everything that does.
+pub(super) struct StoredValue(pub(super) Bytes);
+
+impl AsRef<[u8]> for StoredValue {
+    fn as_ref(&self) -> &[u8] {
+        self.0.as_slice()
     }
 }
 

@@ -21,7 +21,7 @@ mod socket;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use grpc::Share;
+use grpc::{Payload, Share};
 use labrt::Instant;
 use mio::net::TcpStream;
 
@@ -68,8 +68,11 @@ pub(super) struct Connection {
     // Answering.
     /// A request is in progress.
     pub(super) awaits_answer: bool,
-    output: Vec<u8>,
-    /// The number of bytes of `output` that have been sent.
+    /// The bytes to send after `piece`.
+    output: Payload,
+    /// The bytes that are being sent.
+    piece: grpc::Bytes,
+    /// The number of bytes of `piece` that have been sent.
     sent_bytes: usize,
     /// The connection is closed once `output` has been sent.
     closes_after_output: bool,
@@ -166,7 +169,8 @@ impl Connection {
             partial_http: http::PartialRequest::default(),
             session: Session::default(),
             input: Vec::new(),
-            output: Vec::new(),
+            output: Payload::default(),
+            piece: grpc::Bytes::new(),
             sent_bytes: 0,
             may_have_input: false,
             is_read_closed: false,
@@ -187,7 +191,7 @@ impl Connection {
 
     /// Whether a request is in progress, or its answer has not been sent yet.
     pub(super) fn is_busy(&self) -> bool {
-        self.awaits_answer || !self.output.is_empty()
+        self.awaits_answer || self.has_output()
     }
 
     /// Sends, receives and executes as much as is possible in one turn.
@@ -329,16 +333,25 @@ impl Connection {
     /// Like `held_bytes`, with an input buffer of this size. The input counts twice, because a
     /// request is also held in memory as a transaction.
     fn held_bytes_with(&self, input: usize) -> usize {
-        2 * input + self.output.capacity() + self.session.held_bytes()
+        2 * input + self.held_by_output() + self.session.held_bytes()
     }
 
     /// The memory in use while no request is in progress. The input counts only once, because an
     /// incomplete request has not been copied into a transaction yet.
     fn held_bytes_between_requests(&self) -> usize {
         self.input.capacity()
-            + self.output.capacity()
+            + self.held_by_output()
             + self.session.held_bytes()
             + self.partial_http.held_bytes()
+    }
+
+    fn held_by_output(&self) -> usize {
+        self.output.held_bytes() + self.piece.len()
+    }
+
+    /// Whether an answer has not been sent completely. The last piece stays until it is flushed.
+    fn has_output(&self) -> bool {
+        !self.piece.is_empty() || !self.output.is_empty()
     }
 
     /// Removes served requests from the input, so that the clock starts anew for the next one.
@@ -357,7 +370,7 @@ impl Connection {
         if self.output.is_empty() {
             self.output = output.bytes;
         } else {
-            self.output.extend_from_slice(&output.bytes);
+            self.output.push_value(output.bytes.into_vec());
         }
         self.closes_after_output |= output.close;
     }
@@ -365,5 +378,5 @@ impl Connection {
 
 /// An error for a Redis client, after which the connection is closed.
 fn redis_error(text: &str) -> Output {
-    Output { bytes: format!("-ERR {text}\r\n").into(), close: true, used: 0 }
+    Output { bytes: format!("-ERR {text}\r\n").into_bytes().into(), close: true, used: 0 }
 }

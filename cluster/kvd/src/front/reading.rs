@@ -20,8 +20,8 @@ use crate::store::{Query, Reply};
 /// Replies up to this weight are built without asking the budget first.
 const LIGHT_WEIGHT: u64 = 64 << 10;
 
-/// While an answer is being built, it needs this multiple of its weight, because it exists as the
-/// store's reply, as a message, and as bytes.
+/// While an answer is being built, it needs up to this multiple of its weight, because it exists as
+/// the store's reply, as a message, and as bytes. Only long values are shared among the three.
 pub(super) const ANSWER_COPIES: usize = 3;
 
 /// The interval at which a waiting request asks the budget again.

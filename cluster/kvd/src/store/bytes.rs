@@ -29,6 +29,8 @@ enum Storage {
 
 /// Serialises both variants alike, as a plain byte string.
 mod as_byte_string {
+    use std::borrow::Cow;
+
     use serde::{Deserializer, Serializer};
 
     use super::Storage;
@@ -38,7 +40,8 @@ mod as_byte_string {
     }
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Storage, D::Error> {
-        serde_bytes::deserialize::<Vec<u8>, D>(from).map(|bytes| bytes.as_slice().into())
+        // Borrow the input, so that the bytes are copied only once.
+        serde_bytes::deserialize::<Cow<[u8]>, D>(from).map(|bytes| bytes.as_ref().into())
     }
 }
 

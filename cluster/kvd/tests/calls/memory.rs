@@ -1,10 +1,12 @@
 //! A server's memory stays bounded under many concurrent large requests, and under single requests
-//! that would grow when they are decoded.
+//! that would grow when they are decoded. Large values are sent without being copied.
 
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::process::Command;
 
 use kvd::client::base64;
+use kvd::store::MAX_VALUE_BYTES;
 use serde_json::json;
 
 use crate::http2::{self, KEY_TAG, field};
@@ -35,6 +37,17 @@ fn assert_little_memory(servers: &Servers) {
         println!("server {server} has used {peak} MiB");
         assert!(peak < MAX_MIB);
     }
+}
+
+/// The memory that a process has got from the system so far, in bytes, according to its minor page
+/// faults. A server returns each large buffer at once, so this counts every one that it has filled.
+fn fresh_bytes(pid: u32) -> usize {
+    const MINOR_FAULTS_FIELD: usize = 9;
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
+    let faults: usize = stat.split(' ').nth(MINOR_FAULTS_FIELD).unwrap().parse().unwrap();
+
+    let page_size = Command::new("getconf").arg("PAGESIZE").output().unwrap();
+    faults * rig::text(&page_size).trim().parse::<usize>().unwrap()
 }
 
 fn post(path: &str, body: &str) -> String {
@@ -106,4 +119,52 @@ fn a_request_beyond_a_limit_is_refused_before_it_is_decoded() {
     let long = servers.send(0, http2::calls_with_prefix("KV/Put", &prefix, 1));
     assert_eq!(http2::read_answers(long, 1), [http2::Answer::Error]);
     assert_little_memory(&servers);
+}
+
+/// Reads the key `0` from the server with this index, and returns the size of the answer.
+type Get = fn(&Servers, usize) -> usize;
+
+const GETS: [(&str, Get); 3] =
+    [("JSON", get_over_json), ("gRPC", get_over_grpc), ("RESP", get_over_resp)];
+
+fn get_over_json(servers: &Servers, server: usize) -> usize {
+    let range = json!({ "key": base64("0") }).to_string();
+    until_closed(servers.send(server, post("/v3/kv/range", &range))).len()
+}
+
+fn get_over_grpc(servers: &Servers, server: usize) -> usize {
+    let mut stream = servers.send(server, http2::calls("KV/Range", &field(KEY_TAG, b"0"), 1));
+    stream.write_all(&http2::open_windows(http2::WIDE_WINDOW, 1)).unwrap();
+    http2::read_sizes(stream, 1)[0]
+}
+
+fn get_over_resp(servers: &Servers, server: usize) -> usize {
+    servers.redis(server, "GET 0").len()
+}
+
+/// The leader sends a value from its store. A follower needs two copies: the leader's message, and
+/// the value that it has decoded.
+#[test]
+fn a_large_value_is_not_copied_into_its_answer() {
+    const REPETITIONS: usize = 10;
+
+    let servers = Servers::start(2);
+    servers.fill(1, MAX_VALUE_BYTES);
+    let leader = servers.wait_for_leader();
+
+    for (server, max_copies) in [(leader, 0), (1 - leader, 2)] {
+        let pid = servers.rig.process(server + 1).child.id();
+        for (protocol, get) in GETS {
+            let get_value = || wait_until("the value", || get(&servers, server) > MAX_VALUE_BYTES);
+            get_value(); // the first call also loads code
+            let before = fresh_bytes(pid);
+            for _ in 0..REPETITIONS {
+                get_value();
+            }
+
+            let bytes_per_get = (fresh_bytes(pid) - before) / REPETITIONS;
+            println!("{protocol}, server {server}: {bytes_per_get} bytes");
+            assert!(bytes_per_get / MAX_VALUE_BYTES <= max_copies, "{protocol}: {bytes_per_get}");
+        }
+    }
 }

@@ -9,6 +9,7 @@
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::time::Duration;
 
+use grpc::{Bytes, Payload};
 use log::{info, warn};
 
 use super::{Connection, NextStep, Protocol, READ_BYTES, STEPS_PER_TURN};
@@ -32,9 +33,14 @@ impl Connection {
     /// Sends as much as possible. Returns [`Io::Ready`] if nothing is left.
     pub(super) fn send(&mut self) -> io::Result<Io> {
         loop {
+            if self.sent_bytes == self.piece.len() && !self.output.is_empty() {
+                self.piece = self.output.take_piece();
+                self.sent_bytes = 0;
+            }
+
             // The last write is followed by a flush, because TLS may still be buffering bytes.
-            let is_all_written = self.sent_bytes == self.output.len();
-            let step = match &self.output[self.sent_bytes..] {
+            let is_all_written = self.sent_bytes == self.piece.len();
+            let step = match &self.piece[self.sent_bytes..] {
                 [] if self.closes_after_output => self.stream.flush_last().map(|()| 0),
                 [] => self.stream.flush().map(|()| 0),
                 rest => self.stream.write(rest),
@@ -55,7 +61,8 @@ impl Connection {
             }
         }
 
-        self.output = Vec::new();
+        self.output = Payload::default();
+        self.piece = Bytes::new();
         self.sent_bytes = 0;
         Ok(Io::Ready)
     }
@@ -155,7 +162,7 @@ impl Connection {
         );
         if self.is_busy() || !self.input.is_empty() || !has_left {
             let input = self.input.len();
-            let output = self.output.len() - self.sent_bytes;
+            let output = self.piece.len() - self.sent_bytes + self.output.len();
             info!(
                 target: "kvd",
                 "closed a client's connection with {input} bytes of requests and {output} bytes \
@@ -176,7 +183,7 @@ impl Connection {
 
     /// Logs why this connection is closed after the server has waited `timeout` for its client.
     pub(in crate::front) fn log_timeout(&self, timeout: Duration) {
-        if self.protocol == Protocol::Resp && !self.output.is_empty() {
+        if self.protocol == Protocol::Resp && self.has_output() {
             warn!(
                 target: "kvd",
                 "disconnected a Redis client that has read none of its replies for {timeout:?}. \

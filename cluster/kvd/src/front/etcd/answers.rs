@@ -10,6 +10,7 @@ use grpc::messages::{
 };
 use grpc::{Response, Status};
 
+use crate::front::answer::StoredValue;
 use crate::store::{Bytes, Entry, Found, MAX_RANGE_BYTES, OpResult, Reply};
 
 /// What is needed to turn the store's reply into the response to a call.
@@ -230,7 +231,7 @@ fn key_value((key, entry): (Bytes, Entry)) -> KeyValue {
         create_revision: entry.create_revision as i64,
         mod_revision: entry.mod_revision as i64,
         version: entry.version as i64,
-        value: entry.value.as_slice().to_vec(),
+        value: grpc::Bytes::from_owner(StoredValue(entry.value)),
         lease: 0,
     }
 }

@@ -3,7 +3,7 @@
 //! A `status` is the end of the status line, such as `200 OK`. Errors of etcd's API arrive as a
 //! gRPC [`Status`], and get the HTTP status and the JSON body that etcd's gateway would give them.
 
-use grpc::{Code, Status};
+use grpc::{Code, Payload, Status};
 use serde_json::{Value, json};
 
 use super::request::Head;
@@ -70,14 +70,19 @@ fn error_json(problem: &Status) -> Value {
 }
 
 pub(super) fn text_response(status: &str, text: &str, framing: Framing) -> Output {
-    response(status, "text/plain", text.as_bytes(), framing)
+    response(status, "text/plain", Vec::from(text).into(), framing)
 }
 
 pub(super) fn json_response(status: &str, value: &Value, framing: Framing) -> Output {
-    response(status, JSON, value.to_string().as_bytes(), framing)
+    response(status, JSON, value.to_string().into_bytes().into(), framing)
 }
 
-pub(super) fn response(status: &str, content_type: &str, body: &[u8], framing: Framing) -> Output {
+pub(super) fn response(
+    status: &str,
+    content_type: &str,
+    body: Payload,
+    framing: Framing,
+) -> Output {
     let Framing { closes, is_head, is_http_1_0 } = framing;
     let connection = match (closes, is_http_1_0) {
         (true, _) => "Connection: close\r\n",
@@ -90,10 +95,8 @@ pub(super) fn response(status: &str, content_type: &str, body: &[u8], framing: F
         body.len()
     );
 
-    let body = if is_head { &[] } else { body };
-    let mut bytes = Vec::with_capacity(head.len() + body.len());
-    bytes.extend_from_slice(head.as_bytes());
-    bytes.extend_from_slice(body);
+    let mut bytes = if is_head { Payload::default() } else { body };
+    bytes.prepend(head.as_bytes());
     Output { bytes, close: closes, ..Output::default() }
 }
 
@@ -116,5 +119,5 @@ pub(super) fn refuse_watch(head: &Head<'_>, framing: Framing) -> Output {
             body.len()
         )
     };
-    Output { bytes: text.into(), close: true, used: 0 }
+    Output { bytes: text.into_bytes().into(), close: true, used: 0 }
 }

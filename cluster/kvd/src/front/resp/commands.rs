@@ -268,5 +268,5 @@ fn empty_scan() -> StoreCommand {
     page.list(2);
     page.bulk(b"0");
     page.list(0);
-    StoreCommand { txn: Txn::default(), format: AnswerFormat::Known(page.bytes) }
+    StoreCommand { txn: Txn::default(), format: AnswerFormat::Known(page.bytes.into_vec()) }
 }

@@ -50,22 +50,17 @@ impl Writer {
         if has_watches { self.null_list() } else { self.write_refusal(refusal) }
     }
 
-    /// Reserves memory for the values of a reply. Returns `false` if the budget is exhausted. That
-    /// can happen only after a write, because a read has already grown the share.
-    pub(super) fn reserve_memory(&mut self, reply: &Reply, share: &Share) -> bool {
-        let weight = reply.weight();
-        // The values exist twice: in the reply, and in this buffer.
-        let has_grown = share.grow_to(2 * weight);
-        if has_grown {
-            self.bytes.reserve(weight);
-        }
-        has_grown
-    }
-
     /// Writes the error for a write whose reply `reserve_memory` could not make room for.
     pub(super) fn out_of_memory_after_write(&mut self) {
         self.line("-UNKNOWN the command was executed, but there is no memory for its answer");
     }
+}
+
+/// Reserves memory for the values of a reply. Returns `false` if the budget is exhausted. That can
+/// happen only after a write, because a read has already grown the share.
+pub(super) fn reserve_memory(reply: &Reply, share: &Share) -> bool {
+    // Short values exist twice: in the reply, and in the answer.
+    share.grow_to(2 * reply.weight())
 }
 
 /// An answer that closes the connection because the command exceeds the memory budget. That ends a

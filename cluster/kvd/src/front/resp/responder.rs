@@ -15,7 +15,7 @@ use std::sync::Arc;
 use grpc::Share;
 
 use super::commands::AnswerFormat;
-use super::failures::out_of_memory;
+use super::failures::{out_of_memory, reserve_memory};
 use super::results::write_answer;
 use super::session::Session;
 use super::setback::{LastSetback, Refusal, Setback};
@@ -94,7 +94,7 @@ impl Responder {
             Ok(reply) => reply,
             Err(failure) => return self.output.write_failure(&failure),
         };
-        if command.format.returns_values() && !self.output.reserve_memory(&reply, &self.share) {
+        if command.format.returns_values() && !reserve_memory(&reply, &self.share) {
             return self.output.out_of_memory_after_write();
         }
         write_answer(&mut self.output, command.format, reply.succeeded, reply.results);
@@ -208,7 +208,7 @@ mod tests {
         writes.record(1, Ending::Replied(reply));
 
         let (_, output) = ready.take().remove(0);
-        let text = String::from_utf8(output.bytes).unwrap();
+        let text = String::from_utf8(output.bytes.into_vec()).unwrap();
         assert!(text.starts_with("-SKIPPED ") && text.ends_with("\r\n+OK\r\n"), "{text}");
         assert_eq!(output.used, 2, "the last write is parsed again");
     }

@@ -29,17 +29,14 @@ pub(super) fn write_answer(
     }
 
     match format {
-        AnswerFormat::Known(bytes) => output.bytes.extend(bytes),
+        AnswerFormat::Known(bytes) => output.bytes.push_value(bytes),
         AnswerFormat::Ok if succeeded => output.line("+OK"),
         AnswerFormat::Ok => output.value(None),
-        AnswerFormat::Value => {
-            let entry = first_entry(results);
-            output.value(entry.as_ref().map(|entry| entry.value.as_slice()));
-        }
+        AnswerFormat::Value => output.value(first_entry(results).map(|entry| entry.value)),
         AnswerFormat::Values => {
             output.list(results.len());
             for entry in results.into_iter().map(into_entry) {
-                output.value(entry.as_ref().map(|entry| entry.value.as_slice()));
+                output.value(entry.map(|entry| entry.value));
             }
         }
         AnswerFormat::Length => {

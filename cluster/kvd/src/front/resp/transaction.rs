@@ -12,7 +12,7 @@ use grpc::Share;
 
 use super::batch::STEP_BYTES;
 use super::commands::{AnswerFormat, StoreCommand};
-use super::failures::out_of_memory;
+use super::failures::{out_of_memory, reserve_memory};
 use super::results::write_answer;
 use super::setback::{LastSetback, Refusal, Setback};
 use super::writer::Writer;
@@ -130,7 +130,7 @@ impl PendingExec {
             }
             Err(ReadFailure::NoLeader) => self.finish(Ending::UNAVAILABLE),
             Err(ReadFailure::OutOfMemory) => {
-                self.output.bytes.extend(out_of_memory(self.has_watches).bytes);
+                self.output.bytes.push_value(out_of_memory(self.has_watches).bytes.into_vec());
                 self.client.give(self.output.into_last());
             }
         }
@@ -158,7 +158,7 @@ impl PendingExec {
     /// Writes a list with the answer to each queued command, or null if a watched key has changed.
     fn write_reply(&mut self, reply: Reply) {
         let returns_values = self.commands.iter().any(|command| command.format.returns_values());
-        if returns_values && !self.output.reserve_memory(&reply, &self.share) {
+        if returns_values && !reserve_memory(&reply, &self.share) {
             return self.output.out_of_memory_after_write();
         }
         if !reply.succeeded {

@@ -6,12 +6,15 @@
 use std::fmt::Display;
 use std::io::Write as _;
 
-use crate::front::answer::Output;
+use grpc::Payload;
+
+use crate::front::answer::{Output, StoredValue};
+use crate::store::Bytes;
 
 /// An answer, or a part of it.
 #[derive(Default)]
 pub(super) struct Writer {
-    pub(super) bytes: Vec<u8>,
+    pub(super) bytes: Payload,
     /// Whether to use version 3, which has its own encodings for maps and for a missing value.
     pub(super) is_v3: bool,
 }
@@ -24,7 +27,7 @@ impl Writer {
 
     /// Writes a line that already begins with its type, such as `+OK`.
     pub(super) fn line(&mut self, line: impl Display) {
-        let _ = write!(self.bytes, "{line}\r\n"); // writing to a Vec cannot fail
+        let _ = write!(self.bytes.tail(), "{line}\r\n"); // writing to a Vec cannot fail
     }
 
     pub(super) fn error(&mut self, text: &str) {
@@ -38,16 +41,16 @@ impl Writer {
     /// Writes a bulk string, which may contain any bytes.
     pub(super) fn bulk(&mut self, bytes: &[u8]) {
         self.line(format_args!("${}", bytes.len()));
-        self.bytes.extend_from_slice(bytes);
-        self.bytes.extend_from_slice(b"\r\n");
+        self.bytes.tail().extend_from_slice(bytes);
+        self.bytes.tail().extend_from_slice(b"\r\n");
     }
 
-    /// Writes a bulk string, or null.
-    pub(super) fn value(&mut self, value: Option<&[u8]>) {
-        match value {
-            Some(value) => self.bulk(value),
-            None => self.line(if self.is_v3 { "_" } else { "$-1" }),
-        }
+    /// Writes a bulk string, or null. A long value is not copied.
+    pub(super) fn value(&mut self, value: Option<Bytes>) {
+        let Some(value) = value else { return self.line(if self.is_v3 { "_" } else { "$-1" }) };
+        self.line(format_args!("${}", value.len()));
+        self.bytes.push_value(StoredValue(value));
+        self.bytes.tail().extend_from_slice(b"\r\n");
     }
 
     /// Writes human-readable text. Version 3 has a type for it, and version 2 uses a plain value.

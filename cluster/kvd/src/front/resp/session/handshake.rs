@@ -31,7 +31,7 @@ impl Session {
                 set_name(library_version, text, output)?;
             }
             (b"ID", []) => output.number(id as i64),
-            (b"GETNAME", []) => output.value((!name.is_empty()).then_some(name.as_bytes())),
+            (b"GETNAME", []) => output.value((!name.is_empty()).then(|| name.as_bytes().into())),
             (b"INFO", []) => output.text(&format!(
                 "id={id} name={name} db=0 user=default resp={} lib-name={library} \
                  lib-ver={library_version}\n",
