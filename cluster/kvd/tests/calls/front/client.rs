@@ -2,7 +2,9 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::process::{Command, Stdio};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixDatagram;
+use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -175,19 +177,52 @@ fn chunked_responses_are_read() {
     }
 }
 
+/// Commands of `kv` that print the keys `a` and `ab`.
+const PRINTING_KEYS: [&[&str]; 2] =
+    [&["get", "--prefix", "a"], &["txn", "--then", "get a", "--then", "get ab"]];
+
+/// Stores the keys `a` and `ab`, and runs `kv` with this standard output.
+fn run_kv(arguments: &[&str], stdout: impl Into<Stdio>) -> Output {
+    let server = Server::start(Limits::default());
+    server.ask("MSET a 1 ab 2\r\nQUIT\r\n");
+    let mut kv = Command::new(env!("CARGO_BIN_EXE_kv"));
+    kv.args(["--servers", &server.address.to_string()]).args(arguments);
+    kv.stdout(stdout).output().unwrap()
+}
+
 /// As in `kv status | head -n 0`.
 #[test]
 fn a_reader_may_close_the_pipe() {
-    let server = Server::start(Limits::default());
-    let mut kv = Command::new(env!("CARGO_BIN_EXE_kv"))
-        .args(["--servers", &server.address.to_string(), "status"])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    drop(kv.stdout.take());
-    let output = kv.wait_with_output().unwrap();
-    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+    for arguments in PRINTING_KEYS.into_iter().chain([&["status"][..]]) {
+        let (_, writer) = std::io::pipe().unwrap();
+        let output = run_kv(arguments, writer);
+        assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+    }
+}
+
+/// The output is so short that it fails only when it is flushed.
+#[test]
+#[cfg(target_os = "linux")]
+fn output_that_cannot_be_written_is_an_error() {
+    for arguments in PRINTING_KEYS {
+        let full_disk = std::fs::File::options().write(true).open("/dev/full").unwrap();
+        let output = run_kv(arguments, full_disk);
+        assert_eq!(output.status.code(), Some(2), "{output:?}");
+    }
+}
+
+/// Each write to a datagram socket arrives by itself.
+#[test]
+fn keys_are_not_printed_line_by_line() {
+    for arguments in PRINTING_KEYS {
+        let (reader, writer) = UnixDatagram::pair().unwrap();
+        assert!(run_kv(arguments, OwnedFd::from(writer)).status.success());
+
+        let mut first_write = [0; 100];
+        reader.set_nonblocking(true).unwrap();
+        let length = reader.recv(&mut first_write).unwrap();
+        assert!(first_write[..length].ends_with(b"a\t1\nab\t2\n"), "{arguments:?}");
+    }
 }
 
 #[test]
