@@ -86,6 +86,29 @@ failover() { # name, first port
     done
 }
 
+# The CPU time that all servers have used, in clock ticks. Linux only.
+cpu_ticks() {
+    local pid
+    for pid in "${pids[@]}"; do cat "/proc/$pid/stat"; done |
+        awk '{ ticks += $14 + $15 } END { print ticks }'
+}
+
+# Runs a benchmark of large Gets. Its clients compete with the servers for the processors, and
+# spend much time on each answer, so this records the servers' CPU time as well as the rate.
+large_gets() { # name, protocol, command...
+    local ticks=0 result milliseconds
+    [ ! -e /proc/self/stat ] || ticks=$(cpu_ticks)
+    result=$("${@:3}")
+    result=${result#*clients  }
+    record "$1" "$2, Get of 1 MiB, clients: 3" "$result"
+    [ -e /proc/self/stat ] || return 0
+
+    milliseconds=$(awk -v ticks=$(($(cpu_ticks) - ticks)) -v hertz="$(getconf CLK_TCK)" \
+        -v calls=$((${result%%[!0-9]*} * seconds)) \
+        'BEGIN { if (calls) printf "%.2f", 1000 * ticks / hertz / calls }')
+    echo "$1|ms of the servers' CPU for a Get of 1 MiB, $2|$milliseconds" >>"$data/results"
+}
+
 # Waits for the servers, then measures.
 measure() { # name, first port
     local servers=127.0.0.1:$2,127.0.0.1:$(($2 + 1)),127.0.0.1:$(($2 + 2)) count call result
@@ -97,12 +120,17 @@ measure() { # name, first port
         [ "$count" != "${clients[0]}" ] || record_latency "$1" "Put, clients: $count" "$result"
     done
     record "$1" "JSON, Get, clients: $count" "$("${bench[@]}" --clients "$count" --reads)"
-    [ -n "$grpc" ] || return 0
-    for count in "${clients[@]}"; do
-        "$grpc/kvd-clients" bench "$count" "$seconds" "$servers" | while read -r call _ _ result; do
-            record "$1" "gRPC, $call, clients: $count" "$result"
+    if [ -n "$grpc" ]; then
+        for count in "${clients[@]}"; do
+            "$grpc/kvd-clients" bench "$count" "$seconds" "$servers" |
+                while read -r call _ _ result; do
+                    record "$1" "gRPC, $call, clients: $count" "$result"
+                done
         done
-    done
+        # One client for each server.
+        large_gets "$1" gRPC "$grpc/kvd-clients" gets 3 "$seconds" "$servers" $((1 << 20))
+    fi
+    large_gets "$1" JSON "${bench[@]}" --clients 3 --reads --size $((1 << 20))
 }
 
 resp() { # name, port

@@ -2,8 +2,10 @@
 //!
 //! usage: kvd-clients use|count HOST:PORT,... [CERTS]
 //!        kvd-clients bench CLIENTS SECONDS HOST:PORT,...
+//!        kvd-clients gets CLIENTS SECONDS HOST:PORT,... VALUE_BYTES
 //!
-//! The phases and the variables are those of client.py. `bench` measures puts, then gets.
+//! The phases and the variables are those of client.py. `bench` measures puts and then gets of 16
+//! bytes, and `gets` only gets, of any size.
 
 use std::time::{Duration, Instant};
 
@@ -79,34 +81,45 @@ async fn count(mut client: Client) -> Result<()> {
     Ok(())
 }
 
+#[derive(Clone, Copy, Debug)]
+enum Call {
+    Put,
+    Get,
+}
+
+/// What the clients of a benchmark send.
+#[derive(Clone, Copy)]
+struct Load {
+    call: Call,
+    value_bytes: usize,
+}
+
 /// Each client has a connection and a key of its own, and waits for each answer.
-async fn bench(clients: usize, seconds: u64, servers: &str) -> Result<()> {
-    for reads in [false, true] {
-        let began = Instant::now();
-        let time = Duration::from_secs(seconds);
-        let tasks = (0..clients).map(|number| {
-            let servers: Vec<&str> = servers.split(',').collect();
-            let server = servers[number % servers.len()].to_owned();
-            tokio::spawn(measure_latencies(server, number, reads, began + time))
-        });
+async fn bench(clients: usize, seconds: u64, servers: &str, load: Load) -> Result<()> {
+    let began = Instant::now();
+    let time = Duration::from_secs(seconds);
+    let tasks = (0..clients).map(|number| {
+        let servers: Vec<&str> = servers.split(',').collect();
+        let server = servers[number % servers.len()].to_owned();
+        tokio::spawn(measure_latencies(server, number, load, began + time))
+    });
 
-        let mut latencies = Vec::new();
-        for task in tasks.collect::<Vec<_>>() {
-            latencies.extend(task.await??);
-        }
-
-        latencies.sort_unstable();
-        let percentile_ms = |fraction: f64| {
-            latencies[((latencies.len() - 1) as f64 * fraction) as usize].as_secs_f64() * 1e3
-        };
-        let name = if reads { "Get" } else { "Put" };
-        let rate = latencies.len() as f64 / seconds as f64;
-        println!(
-            "{name} {clients:4} clients  {rate:.0}/s, p50 {:.2} ms, p99 {:.2} ms",
-            percentile_ms(0.5),
-            percentile_ms(0.99)
-        );
+    let mut latencies = Vec::new();
+    for task in tasks.collect::<Vec<_>>() {
+        latencies.extend(task.await??);
     }
+
+    latencies.sort_unstable();
+    let percentile_ms = |fraction: f64| {
+        latencies[((latencies.len() - 1) as f64 * fraction) as usize].as_secs_f64() * 1e3
+    };
+    let rate = latencies.len() as f64 / seconds as f64;
+    println!(
+        "{:?} {clients:4} clients  {rate:.0}/s, p50 {:.2} ms, p99 {:.2} ms",
+        load.call,
+        percentile_ms(0.5),
+        percentile_ms(0.99)
+    );
     Ok(())
 }
 
@@ -114,20 +127,20 @@ async fn bench(clients: usize, seconds: u64, servers: &str) -> Result<()> {
 async fn measure_latencies(
     server: String,
     number: usize,
-    reads: bool,
+    load: Load,
     end: Instant,
 ) -> Result<Vec<Duration>> {
     let mut client = connect(&server, None).await?;
     let key = format!("bench/{number}");
-    let mut latencies = Vec::new();
-    client.put(key.clone(), "x".repeat(16), None).await?;
+    let value = "x".repeat(load.value_bytes);
+    client.put(key.clone(), value.clone(), None).await?;
 
+    let mut latencies = Vec::new();
     while Instant::now() < end {
         let sent_at = Instant::now();
-        if reads {
-            client.get(key.clone(), None).await?;
-        } else {
-            client.put(key.clone(), "x".repeat(16), None).await?;
+        match load.call {
+            Call::Put => drop(client.put(key.clone(), value.clone(), None).await?),
+            Call::Get => drop(client.get(key.clone(), None).await?),
         }
         latencies.push(sent_at.elapsed());
     }
@@ -141,7 +154,15 @@ async fn main() -> Result<()> {
         ["use", servers, ..] => check_common_calls(connect(servers, words.get(2)).await?).await,
         ["count", servers, ..] => count(connect(servers, words.get(2)).await?).await,
         ["bench", clients, seconds, servers] => {
-            bench(clients.parse()?, seconds.parse()?, servers).await
+            for call in [Call::Put, Call::Get] {
+                let load = Load { call, value_bytes: 16 };
+                bench(clients.parse()?, seconds.parse()?, servers, load).await?;
+            }
+            Ok(())
+        }
+        ["gets", clients, seconds, servers, value_bytes] => {
+            let load = Load { call: Call::Get, value_bytes: value_bytes.parse()? };
+            bench(clients.parse()?, seconds.parse()?, servers, load).await
         }
         _ => Err("see the top of main.rs".into()),
     }
