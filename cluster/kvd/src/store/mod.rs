@@ -214,8 +214,8 @@ impl StateMachine for Store {
     const ANNOUNCES: bool = true;
 
     /// Version 1 exempts deletions from [`MAX_STEPS`]. `do_op` needs no branch for version 0,
-    /// because every leader has applied [`check`] before it appended a transaction. So a log has no
-    /// long deletion from before version 1 became active, and replays alike in every build.
+    /// because its leaders refused a long deletion before it reached the log. So an old log has no
+    /// such entry that was rejected, and replays alike.
     const VERSION: u32 = 1;
 
     fn do_op(&mut self, txn: Txn) -> Self::Reply {

@@ -35,7 +35,7 @@ impl Txn {
     }
 
     /// Whether it only deletes, unconditionally, and has more than [`MAX_STEPS`] steps.
-    pub(crate) fn is_long_delete(&self) -> bool {
+    pub(super) fn is_long_delete(&self) -> bool {
         self.then.len() > MAX_STEPS
             && self.compares.is_empty()
             && self.otherwise.is_empty()
