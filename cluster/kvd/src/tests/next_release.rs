@@ -5,6 +5,9 @@
 //! this test program can play the next release of kvd, and it also runs as a server. It cannot move
 //! to `tests/`, where the library is built without those features.
 
+#[path = "../../tests/execute/mod.rs"]
+mod execute;
+
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::process::Command;
@@ -13,7 +16,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Parser;
-use labrpc::Method;
 use labrt::JoinHandle;
 use labrt::net::Listener;
 use rig::Servers;
@@ -25,6 +27,7 @@ use crate::front::Limits;
 use crate::router::{Failure, Outcome, Router};
 use crate::server;
 use crate::store::{Op, OpResult, Range, Txn};
+use execute::{Execute, kvd_front};
 
 const SERVER_IDS: RangeInclusive<usize> = 1..=3;
 
@@ -48,30 +51,16 @@ struct Options {
     execute_at: SocketAddr,
 }
 
-/// Stands for the commands with which clients of the next release would use its operations.
-struct Execute;
-
-impl Method for Execute {
-    const SERVICE: &'static str = "Front";
-    const METHOD: &'static str = "Execute";
-    type Args = Txn;
-    type Reply = Outcome;
-}
-
 /// The address at which a server of the next release accepts [`Execute`].
 fn execute_address(servers: &Servers, id: usize) -> SocketAddr {
     servers.addresses[SERVER_IDS.end() + id]
 }
 
 /// Passes the transactions that arrive at `address` to the router, as the front end does.
-fn serve_execute(id: u32, address: SocketAddr, router: Router) -> wire::Endpoint {
-    let front =
-        labrpc::Service::new(Execute::SERVICE).deferred_method::<Execute>(move |txn, caller| {
-            router.anywhere(txn, Box::new(move |outcome| caller.respond(&outcome)));
-        });
+fn serve_execute(id: u32, address: SocketAddr, router: &Router) -> wire::Endpoint {
     let options = wire::Options::new("front", id, [(id, address.to_string())].into());
     let endpoint = wire::Endpoint::start(options).unwrap();
-    endpoint.serve(labrpc::Server::new().add(front));
+    endpoint.serve(labrpc::Server::new().add(kvd_front(router)));
     endpoint.listen_on(Listener::bind(&[address]).unwrap()).unwrap();
     endpoint
 }
@@ -84,7 +73,7 @@ fn server_process() {
     daemon::logs::start(daemon::logs::Form::Text);
     let config = options.settings.complete().unwrap();
     let (front, service) = server::start(&config, Limits::default()).unwrap();
-    let _endpoint = serve_execute(config.server.id, options.execute_at, service.router.clone());
+    let _endpoint = serve_execute(config.server.id, options.execute_at, &service.router);
 
     let stopper = front.stopper();
     let rsm = service.router.rsm().clone();

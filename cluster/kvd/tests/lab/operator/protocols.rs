@@ -3,6 +3,9 @@
 //! The test's clients know only counters, which a [`Request`] reads or raises by one. This file
 //! translates that into each program's own requests.
 
+#[path = "../../execute/mod.rs"]
+mod execute;
+
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::net::SocketAddr;
@@ -11,7 +14,7 @@ use std::time::Duration;
 use jobs::machine::{Jobs, Query as JobsQuery, Request as JobsRequest};
 use kvd::router::{Outcome, Router};
 use kvd::store::{Compare, Found, Op, OpResult, Operand, Range, Relation, Txn};
-use labrpc::{ClientEnd, Method};
+use labrpc::ClientEnd;
 use labrt::Instant;
 use labrt::net::Stream;
 use rsm::StateMachine;
@@ -21,6 +24,9 @@ use tally::machine::{Request as TallyRequest, Tally};
 
 use super::clients::{Counts, Request};
 use super::program::{Addresses, Program};
+use execute::Execute;
+
+pub use execute::kvd_front;
 
 /// The timeout for one attempt of a client.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -80,24 +86,6 @@ impl Client {
 }
 
 // ---- kvd ----
-
-/// Stands for the client protocols, which need real sockets.
-struct Execute;
-
-impl Method for Execute {
-    const SERVICE: &'static str = "Front";
-    const METHOD: &'static str = "Execute";
-    type Args = Txn;
-    type Reply = Outcome;
-}
-
-/// Passes each transaction to the router, as the real front end does.
-pub fn kvd_front(router: &Router) -> labrpc::Service {
-    let router = router.clone();
-    labrpc::Service::new(Execute::SERVICE).deferred_method::<Execute>(move |txn, caller| {
-        router.anywhere(txn, Box::new(move |outcome| caller.respond(&outcome)));
-    })
-}
 
 fn ask_kvd(server: &ClientEnd, request: Request) -> Option<u64> {
     let Ok(Ok(reply)) = server.call_within::<Execute>(ATTEMPT_TIMEOUT, &kvd_txn(request)) else {
