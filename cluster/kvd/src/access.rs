@@ -71,10 +71,7 @@ impl Token {
 
     /// Whether `candidate` is the token. `$(cat token)` gives a client the byte order mark too.
     fn matches(&self, candidate: &[u8]) -> bool {
-        constant_time_eq(
-            &self.0,
-            candidate.strip_prefix("\u{feff}".as_bytes()).unwrap_or(candidate),
-        )
+        constant_time_eq(&self.0, candidate.trim_prefix("\u{feff}".as_bytes()))
     }
 }
 

@@ -25,7 +25,7 @@ use crate::store::{Bytes, Keys, Op, Txn};
 use cluster::ClusterDisks;
 
 /// The shortest time between two warnings about a full disk.
-const WARNING_INTERVAL: Duration = Duration::from_secs(600);
+const WARNING_INTERVAL: Duration = Duration::from_mins(10);
 
 /// The size in bytes to which the store may grow on a disk that holds its last `snapshot` and has
 /// `free` bytes left. It is at least 1, because 0 stands for a server that does not reply.

@@ -21,7 +21,7 @@ const CALLER_LEFT: &str = "the client no longer waits for this backup";
 
 /// How long a client waits for its turn: five times what the largest store takes on the slowest
 /// supported link.
-const TURN_TIMEOUT: Duration = Duration::from_secs(3 * 60 * 60);
+const TURN_TIMEOUT: Duration = Duration::from_hours(3);
 
 /// A server that is asked for a backup.
 pub(super) enum Source<'a> {

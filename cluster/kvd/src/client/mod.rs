@@ -273,19 +273,21 @@ pub fn number(value: &Value) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
     fn a_damaged_reply_leaves_the_outcome_open() {
         let damaged = io::Error::new(io::ErrorKind::InvalidData, rustls::Error::DecryptError);
-        assert!(matches!(error_after_sending("server", &damaged), Error::Unknown(_)));
+        assert_matches!(error_after_sending("server", &damaged), Error::Unknown(_));
     }
 
     #[test]
     fn a_cancelled_request_leaves_the_outcome_open() {
         for status in [408, 499] {
             let response = Response { status, body: b"context canceled".into(), closes: false };
-            assert!(matches!(interpret_response("server", response), Err(Error::Unknown(_))));
+            assert_matches!(interpret_response("server", response), Err(Error::Unknown(_)));
         }
     }
 }

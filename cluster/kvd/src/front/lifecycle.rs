@@ -29,7 +29,7 @@ const SPARE_CONNECTIONS: usize = 100;
 
 /// TCP keepalive probes a client that has sent nothing for this long. Otherwise the connections of
 /// machines that lost power would stay open forever.
-const KEEPALIVE: Duration = Duration::from_secs(300);
+const KEEPALIVE: Duration = Duration::from_mins(5);
 
 impl Front {
     /// Accepts all pending connections, one port after the other.

@@ -8,6 +8,7 @@
 #[path = "../../tests/execute/mod.rs"]
 mod execute;
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::process::Command;
@@ -37,7 +38,7 @@ const OPTIONS_VARIABLE: &str = "KVD_NEXT_RELEASE";
 /// The longest time for a start or a refusal. When a server first meets a type of the other build,
 /// it searches for that definition. An unoptimised build computes for seconds then, and the wait
 /// grows with the load of the machine.
-const STEP_TIMEOUT: Duration = Duration::from_secs(180);
+const STEP_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// A write that takes longer than this shows that the machine is overloaded.
 const STALL_TIME: Duration = Duration::from_millis(100);
@@ -221,10 +222,9 @@ fn lease() -> Op {
 
 /// Checks that the new operation is rejected, and that the error names a server that lacks it.
 fn check_rejected(cluster: &Cluster) {
-    let outcome = cluster.call(lease());
-    let text = outcome.as_ref().map_or_else(ToString::to_string, |reply| format!("{reply:?}"));
-    let names_a_server = SERVER_IDS.into_iter().any(|id| text.contains(&format!("server {id} ")));
-    assert!(matches!(outcome, Err(Failure::NotYet(_))) && names_a_server, "{text}");
+    let names_a_server =
+        |text: &str| SERVER_IDS.into_iter().any(|id| text.contains(&format!("server {id} ")));
+    assert_matches!(cluster.call(lease()), Err(Failure::NotYet(text)) if names_a_server(&text));
 }
 
 /// Checks that the store has as many keys of each writer as that writer has `written`.
@@ -261,7 +261,7 @@ fn servers_get_the_next_release_while_clients_write() {
         check_rejected(&cluster);
     }
     cluster.restart_as(3, Build::Next);
-    assert!(matches!(cluster.call(lease()), Ok(reply) if reply.succeeded));
+    assert_matches!(cluster.call(lease()), Ok(reply) if reply.succeeded);
     is_over.store(true, Ordering::Relaxed);
     let written: Vec<u64> = clients.into_iter().map(|client| client.join().unwrap()).collect();
 

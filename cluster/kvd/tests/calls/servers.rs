@@ -10,7 +10,7 @@ use rig::Proxy;
 use serde_json::{Value, json};
 
 /// The limit for every wait. It is generous, because the machine may be busy with other tests.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A cluster of kvd processes. The methods take an index in `addresses`, which is the server's id
 /// minus one.
@@ -98,7 +98,7 @@ impl Servers {
     /// The answers to commands of Redis.
     pub fn redis(&self, server: usize, commands: &str) -> String {
         let answers = until_closed(self.send(server, format!("{commands}\r\nQUIT\r\n")));
-        answers.strip_suffix("+OK\r\n").unwrap_or(&answers).to_owned()
+        answers.trim_suffix("+OK\r\n").to_owned()
     }
 
     /// A script that runs in the test's folder. It finds the programs in `$KV` and `$KVD`, and the
@@ -172,5 +172,5 @@ pub fn printed(process: Child) -> String {
 pub fn until_closed(mut stream: TcpStream) -> String {
     let mut bytes = Vec::new();
     stream.read_to_end(&mut bytes).unwrap();
-    String::from_utf8_lossy(&bytes).into_owned()
+    String::from_utf8_lossy_owned(bytes)
 }

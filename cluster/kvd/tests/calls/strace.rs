@@ -87,7 +87,7 @@ impl Call {
         let arguments: Vec<&str> = arguments.split(", ").collect();
         let has_flag = |flag| invocation.contains(flag);
         let path =
-            |index: usize| PathBuf::from(&*String::from_utf8_lossy(&decode(arguments[index])));
+            |index: usize| PathBuf::from(String::from_utf8_lossy_owned(decode(arguments[index])));
 
         // Calls such as `openat` take each path as a directory and a name.
         let takes_directories = name.ends_with("at") || name.ends_with("at2");

@@ -1,5 +1,6 @@
 //! A server with TLS and a token: what each kind of client may do, and how connections end.
 
+use std::assert_matches;
 use std::io::{self, Read as _, Write as _};
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -81,7 +82,7 @@ fn the_token_changes_no_members_over_http() {
             let error = |credentials| server.call(credentials, &path, &json!({})).unwrap_err();
 
             let refusal = error(&server.token);
-            assert!(matches!(refusal, Error::Rejected(_)), "{path}: {refusal:?}");
+            assert_matches!(refusal, Error::Rejected(_), "{path}");
             assert!(refusal.to_string().contains("the token does not permit"), "{path}: {refusal}");
             assert!(error(&server.certificate).to_string().contains("etcdserver: "), "{path}");
         }

@@ -12,7 +12,7 @@ use rig::{Servers, succeeds, wait_until_ready};
 const KVD: &str = env!("CARGO_BIN_EXE_kvd");
 
 /// The longest wait for a start.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The id of the user and the group `nobody`.
 const NOBODY: u32 = 65534;

@@ -177,7 +177,7 @@ impl Servers {
         let Output { status, stdout, stderr } = self.member_command(words).output().unwrap();
         let printed = String::from_utf8_lossy(&stdout);
         assert_eq!(status.code(), Some(EXIT_REFUSED), "{words:?}: {printed}");
-        String::from_utf8_lossy(&stderr).into_owned()
+        String::from_utf8_lossy_owned(stderr)
     }
 
     /// Runs a command of kvd on the data directory of a stopped server.

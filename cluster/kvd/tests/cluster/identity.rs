@@ -166,10 +166,7 @@ fn with_time_limit(program: &Path) -> Command {
 fn run_failing(command: &mut Command) -> Failure {
     let output = command.output().unwrap();
     assert!(!output.status.success(), "{command:?} succeeds");
-    Failure {
-        code: output.status.code(),
-        text: String::from_utf8_lossy(&output.stderr).into_owned(),
-    }
+    Failure { code: output.status.code(), text: String::from_utf8_lossy_owned(output.stderr) }
 }
 
 /// Runs a restore that is expected to fail, and returns its message.

@@ -143,7 +143,7 @@ impl Campaign {
         let minutes = number_from_env("CLUSTER_MINUTES");
         Campaign {
             runs: number_from_env("CLUSTER_RUNS").unwrap_or(runs_to_cover(&schedule::KINDS)),
-            time_limit: minutes.map(|minutes| Duration::from_secs(60 * minutes)),
+            time_limit: minutes.map(Duration::from_mins),
             first_seed: number_from_env("CLUSTER_SEED").unwrap_or(1),
             given_schedule: schedule_from_env(),
             kinds: fault_kinds_from_env(),
@@ -266,7 +266,7 @@ fn check_history(
 ) -> Result<(), String> {
     model::check_revisions(history)?;
 
-    let stop_at = labrt::now() + Duration::from_secs(60);
+    let stop_at = labrt::now() + Duration::from_mins(1);
     let stop = move || labrt::now() > stop_at;
     let budget = Budget { steps: None, memory: Some(1 << 30), stop: Some(&stop) };
     let options = Options { budget, ..Options::default() };

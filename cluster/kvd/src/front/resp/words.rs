@@ -79,7 +79,7 @@ fn line_at(input: &[u8], from: usize) -> ParseResult<&[u8]> {
         return if too_long { Err("too big inline request".to_owned()) } else { Ok(None) };
     };
     let line = &rest[..end];
-    Ok(Some((line.strip_suffix(b"\r").unwrap_or(line), from + end + 1)))
+    Ok(Some((line.trim_suffix(b"\r"), from + end + 1)))
 }
 
 /// Splits a line at its spaces. Quoting follows Redis: `"a\tb\x00"` has escapes, and `'a b'` has

@@ -68,7 +68,7 @@ fn frames<'a>(trace: &'a Trace, socket: &Path, direction: Action) -> Vec<Frame<'
     let mut frames = Vec::new();
     let mut unparsed = Vec::new();
     for call in trace.calls.iter().filter(|call| call.action == direction && call.path == socket) {
-        unparsed.extend(call.data.strip_prefix(&wire::MAGIC).unwrap_or(&call.data));
+        unparsed.extend(call.data.trim_prefix(&wire::MAGIC));
         while let Some(frame) = first_frame(&unparsed, call) {
             unparsed.drain(..HEADER_BYTES + frame.body.len());
             frames.push(frame);

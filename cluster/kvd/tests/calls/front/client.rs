@@ -1,5 +1,6 @@
 //! The client of `kv`, with servers that hang, have no leader, or do not know an outcome.
 
+use std::assert_matches;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
@@ -144,7 +145,7 @@ fn a_write_with_an_unknown_outcome_is_not_repeated() {
 
     let mut client = client_of(&[first.address, second.address]);
     let put = client.call("/v3/kv/put", &json!({ "key": base64("k") }));
-    assert!(matches!(&put, Err(Error::Unknown(text)) if text.contains("timed out")), "{put:?}");
+    assert_matches!(put, Err(Error::Unknown(text)) if text.contains("timed out"));
     assert_eq!(first.post_count(), 1);
     assert_eq!(second.post_count(), 0);
 }

@@ -273,7 +273,7 @@ fn answers_that_nobody_reads_are_limited() {
 
         // Two connections stay: that of the writer, and the one that asks for the count. A busy
         // machine needs some time for 700 MB of answers.
-        let timeout = Duration::from_secs(60);
+        let timeout = Duration::from_mins(1);
         rig::wait_until("the greedy clients are disconnected", timeout, || {
             server.client_count() <= 2
         });

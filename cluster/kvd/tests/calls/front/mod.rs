@@ -107,5 +107,5 @@ fn until_closed(stream: &mut TcpStream) -> String {
         let has_timed_out = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut);
         assert!(!has_timed_out, "the connection stays open after {} bytes", answer.len());
     }
-    String::from_utf8_lossy(&answer).into_owned()
+    String::from_utf8_lossy_owned(answer)
 }

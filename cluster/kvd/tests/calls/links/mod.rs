@@ -19,7 +19,7 @@ use std::time::Duration;
 use rig::{Conditions, Proxy};
 
 /// The longest wait for a start, or for the next byte.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The longest delay that docs/reference/limits.md supports.
 const DELAY: Duration = Duration::from_millis(250);

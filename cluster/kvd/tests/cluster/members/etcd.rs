@@ -74,7 +74,7 @@ fn etcdctl(servers: &Servers, arguments: &str) -> Option<String> {
         .args(arguments.split(' '))
         .output()
         .ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+    output.status.success().then(|| String::from_utf8_lossy_owned(output.stdout))
 }
 
 /// Checks the line with which `etcdctl` confirms a change. It pads the id to 16 columns.

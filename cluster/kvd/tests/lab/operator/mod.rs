@@ -63,7 +63,7 @@ use program::Program;
 use world::World;
 
 /// The limit for a run, in virtual time. Each wait has a shorter limit of its own.
-const TIME_LIMIT: Duration = Duration::from_secs(3600);
+const TIME_LIMIT: Duration = Duration::from_hours(1);
 
 #[test]
 fn kvd_survives_its_operator() {

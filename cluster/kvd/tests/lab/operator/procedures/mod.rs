@@ -22,7 +22,7 @@ use super::world::World;
 pub const MAX_MEMBERS: usize = 5;
 
 /// The timeout for a command, allowing for the fault in its step.
-const COMMAND_LIMIT: Duration = Duration::from_secs(60);
+const COMMAND_LIMIT: Duration = Duration::from_mins(1);
 
 /// The longest time until a removed server has exited.
 const REMOVAL_LIMIT: Duration = Duration::from_secs(20);
