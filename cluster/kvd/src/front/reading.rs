@@ -127,7 +127,9 @@ impl PendingRead {
             (self.on_done)(Err(ReadFailure::OutOfMemory));
         } else if self.reserve_memory(weight) {
             Arc::make_mut(&mut self.queries).max_weight = weight as u64;
-            self.begin();
+            let router = self.router.clone();
+            let queries = Arc::clone(&self.queries);
+            router.query_large(queries, self.deadline, Box::new(|result| self.on_result(result)));
         } else {
             labrt::after(MEMORY_POLL_INTERVAL, move || self.wait_for_memory(weight));
         }

@@ -112,6 +112,11 @@ impl Store {
         self.len() == 0
     }
 
+    /// The value of a key, with its revisions.
+    pub(crate) fn entry(&self, key: &Bytes) -> Option<&Entry> {
+        self.entries.get(key.as_slice())
+    }
+
     /// Executes a transaction.
     ///
     /// # Errors
@@ -129,7 +134,7 @@ impl Store {
 
     /// Whether a comparison is true. All numbers of an absent key are 0.
     fn holds(&self, compare: &Compare) -> bool {
-        let entry = self.entries.get(compare.key.as_slice());
+        let entry = self.entry(&compare.key);
         let number = |field: fn(&Entry) -> u64| entry.map_or(0, field);
         let order = match &compare.to {
             Operand::Version(to) => number(|entry| entry.version).cmp(to),

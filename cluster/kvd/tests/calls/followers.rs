@@ -171,3 +171,22 @@ fn a_connection_outlives_the_leader() {
     wait_until("slots without the dead server", || servers_in_slots(&servers, follower) == alive);
     assert!(servers.redis(follower, "CLUSTER NODES").contains("slave,fail"));
 }
+
+/// A follower takes a large value from its own store if it can. But it learns of a commit later
+/// than the writer does, so right after a write it still has the previous value.
+#[test]
+fn a_follower_returns_the_latest_large_value() {
+    let servers = Servers::start(3);
+    let leader = servers.wait_for_leader();
+    let follower = (leader + 1) % 3;
+
+    for round in 0..10 {
+        let value = round.to_string().repeat(100_000);
+        let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{value}", value.len());
+        wait_until("a write", || servers.redis(leader, &set) == "+OK\r\n");
+
+        let get = || Some(servers.redis(follower, "GET k")).filter(|text| !text.starts_with('-'));
+        let expected = format!("${}\r\n{value}\r\n", value.len());
+        assert!(wait_for("a read", get) == expected, "round {round}");
+    }
+}

@@ -142,29 +142,38 @@ fn get_over_resp(servers: &Servers, server: usize) -> usize {
     servers.redis(server, "GET 0").len()
 }
 
-/// The leader sends a value from its store. A follower needs two copies: the leader's message, and
-/// the value that it has decoded.
+fn get_as_range(servers: &Servers, server: usize) -> usize {
+    let range = json!({ "key": base64("0"), "range_end": base64("1") }).to_string();
+    until_closed(servers.send(server, post("/v3/kv/range", &range))).len()
+}
+
+/// How many whole copies of the largest value a server makes for one `get`, on average.
+fn copies_per_get(servers: &Servers, server: usize, get: Get) -> usize {
+    const REPETITIONS: usize = 20;
+    let pid = servers.rig.process(server + 1).child.id();
+    let get_value = || wait_until("the value", || get(servers, server) > MAX_VALUE_BYTES);
+
+    get_value(); // the first call also loads code
+    let before = fresh_bytes(pid);
+    for _ in 0..REPETITIONS {
+        get_value();
+    }
+    (fresh_bytes(pid) - before) / REPETITIONS / MAX_VALUE_BYTES
+}
+
 #[test]
 fn a_large_value_is_not_copied_into_its_answer() {
-    const REPETITIONS: usize = 10;
-
     let servers = Servers::start(2);
     servers.fill(1, MAX_VALUE_BYTES);
     let leader = servers.wait_for_leader();
+    let follower = 1 - leader;
 
-    for (server, max_copies) in [(leader, 0), (1 - leader, 2)] {
-        let pid = servers.rig.process(server + 1).child.id();
-        for (protocol, get) in GETS {
-            let get_value = || wait_until("the value", || get(&servers, server) > MAX_VALUE_BYTES);
-            get_value(); // the first call also loads code
-            let before = fresh_bytes(pid);
-            for _ in 0..REPETITIONS {
-                get_value();
-            }
-
-            let bytes_per_get = (fresh_bytes(pid) - before) / REPETITIONS;
-            println!("{protocol}, server {server}: {bytes_per_get} bytes");
-            assert!(bytes_per_get / MAX_VALUE_BYTES <= max_copies, "{protocol}: {bytes_per_get}");
-        }
+    for (protocol, get) in GETS {
+        assert_eq!(copies_per_get(&servers, leader, get), 0, "{protocol}");
+        assert_eq!(copies_per_get(&servers, follower, get), 0, "{protocol}");
     }
+
+    // A follower fetches a range, so it has the leader's message and the value that it decodes.
+    assert_eq!(copies_per_get(&servers, leader, get_as_range), 0);
+    assert!(copies_per_get(&servers, follower, get_as_range) <= 2);
 }
