@@ -20,8 +20,8 @@ use crate::store::{Query, Reply};
 /// Replies up to this weight are built without asking the budget first.
 const LIGHT_WEIGHT: u64 = 64 << 10;
 
-/// While an answer is being built, it needs this multiple of its weight, because it exists as the
-/// store's reply, as a message, and as bytes.
+/// While an answer is being built, it needs up to this multiple of its weight, because it exists as
+/// the store's reply, as a message, and as bytes. Only long values are shared among the three.
 pub(super) const ANSWER_COPIES: usize = 3;
 
 /// The interval at which a waiting request asks the budget again.
@@ -127,7 +127,9 @@ impl PendingRead {
             (self.on_done)(Err(ReadFailure::OutOfMemory));
         } else if self.reserve_memory(weight) {
             Arc::make_mut(&mut self.queries).max_weight = weight as u64;
-            self.begin();
+            let router = self.router.clone();
+            let queries = Arc::clone(&self.queries);
+            router.query_large(queries, self.deadline, Box::new(|result| self.on_result(result)));
         } else {
             labrt::after(MEMORY_POLL_INTERVAL, move || self.wait_for_memory(weight));
         }

@@ -112,6 +112,11 @@ impl Store {
         self.len() == 0
     }
 
+    /// The value of a key, with its revisions.
+    pub(crate) fn entry(&self, key: &Bytes) -> Option<&Entry> {
+        self.entries.get(key.as_slice())
+    }
+
     /// Executes a transaction.
     ///
     /// # Errors
@@ -129,7 +134,7 @@ impl Store {
 
     /// Whether a comparison is true. All numbers of an absent key are 0.
     fn holds(&self, compare: &Compare) -> bool {
-        let entry = self.entries.get(compare.key.as_slice());
+        let entry = self.entry(&compare.key);
         let number = |field: fn(&Entry) -> u64| entry.map_or(0, field);
         let order = match &compare.to {
             Operand::Version(to) => number(|entry| entry.version).cmp(to),
@@ -214,8 +219,8 @@ impl StateMachine for Store {
     const ANNOUNCES: bool = true;
 
     /// Version 1 exempts deletions from [`MAX_STEPS`]. `do_op` needs no branch for version 0,
-    /// because every leader has applied [`check`] before it appended a transaction. So a log has no
-    /// long deletion from before version 1 became active, and replays alike in every build.
+    /// because its leaders refused a long deletion before it reached the log. So an old log has no
+    /// such entry that was rejected, and replays alike.
     const VERSION: u32 = 1;
 
     fn do_op(&mut self, txn: Txn) -> Self::Reply {

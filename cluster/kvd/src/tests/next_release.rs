@@ -5,6 +5,10 @@
 //! this test program can play the next release of kvd, and it also runs as a server. It cannot move
 //! to `tests/`, where the library is built without those features.
 
+#[path = "../../tests/execute/mod.rs"]
+mod execute;
+
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::process::Command;
@@ -13,7 +17,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Parser;
-use labrpc::Method;
 use labrt::JoinHandle;
 use labrt::net::Listener;
 use rig::Servers;
@@ -25,6 +28,7 @@ use crate::front::Limits;
 use crate::router::{Failure, Outcome, Router};
 use crate::server;
 use crate::store::{Op, OpResult, Range, Txn};
+use execute::{Execute, kvd_front};
 
 const SERVER_IDS: RangeInclusive<usize> = 1..=3;
 
@@ -34,7 +38,7 @@ const OPTIONS_VARIABLE: &str = "KVD_NEXT_RELEASE";
 /// The longest time for a start or a refusal. When a server first meets a type of the other build,
 /// it searches for that definition. An unoptimised build computes for seconds then, and the wait
 /// grows with the load of the machine.
-const STEP_TIMEOUT: Duration = Duration::from_secs(180);
+const STEP_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// A write that takes longer than this shows that the machine is overloaded.
 const STALL_TIME: Duration = Duration::from_millis(100);
@@ -48,30 +52,16 @@ struct Options {
     execute_at: SocketAddr,
 }
 
-/// Stands for the commands with which clients of the next release would use its operations.
-struct Execute;
-
-impl Method for Execute {
-    const SERVICE: &'static str = "Front";
-    const METHOD: &'static str = "Execute";
-    type Args = Txn;
-    type Reply = Outcome;
-}
-
 /// The address at which a server of the next release accepts [`Execute`].
 fn execute_address(servers: &Servers, id: usize) -> SocketAddr {
     servers.addresses[SERVER_IDS.end() + id]
 }
 
 /// Passes the transactions that arrive at `address` to the router, as the front end does.
-fn serve_execute(id: u32, address: SocketAddr, router: Router) -> wire::Endpoint {
-    let front =
-        labrpc::Service::new(Execute::SERVICE).deferred_method::<Execute>(move |txn, caller| {
-            router.anywhere(txn, Box::new(move |outcome| caller.respond(&outcome)));
-        });
+fn serve_execute(id: u32, address: SocketAddr, router: &Router) -> wire::Endpoint {
     let options = wire::Options::new("front", id, [(id, address.to_string())].into());
     let endpoint = wire::Endpoint::start(options).unwrap();
-    endpoint.serve(labrpc::Server::new().add(front));
+    endpoint.serve(labrpc::Server::new().add(kvd_front(router)));
     endpoint.listen_on(Listener::bind(&[address]).unwrap()).unwrap();
     endpoint
 }
@@ -84,7 +74,7 @@ fn server_process() {
     daemon::logs::start(daemon::logs::Form::Text);
     let config = options.settings.complete().unwrap();
     let (front, service) = server::start(&config, Limits::default()).unwrap();
-    let _endpoint = serve_execute(config.server.id, options.execute_at, service.router.clone());
+    let _endpoint = serve_execute(config.server.id, options.execute_at, &service.router);
 
     let stopper = front.stopper();
     let rsm = service.router.rsm().clone();
@@ -232,10 +222,9 @@ fn lease() -> Op {
 
 /// Checks that the new operation is rejected, and that the error names a server that lacks it.
 fn check_rejected(cluster: &Cluster) {
-    let outcome = cluster.call(lease());
-    let text = outcome.as_ref().map_or_else(ToString::to_string, |reply| format!("{reply:?}"));
-    let names_a_server = SERVER_IDS.into_iter().any(|id| text.contains(&format!("server {id} ")));
-    assert!(matches!(outcome, Err(Failure::NotYet(_))) && names_a_server, "{text}");
+    let names_a_server =
+        |text: &str| SERVER_IDS.into_iter().any(|id| text.contains(&format!("server {id} ")));
+    assert_matches!(cluster.call(lease()), Err(Failure::NotYet(text)) if names_a_server(&text));
 }
 
 /// Checks that the store has as many keys of each writer as that writer has `written`.
@@ -272,7 +261,7 @@ fn servers_get_the_next_release_while_clients_write() {
         check_rejected(&cluster);
     }
     cluster.restart_as(3, Build::Next);
-    assert!(matches!(cluster.call(lease()), Ok(reply) if reply.succeeded));
+    assert_matches!(cluster.call(lease()), Ok(reply) if reply.succeeded);
     is_over.store(true, Ordering::Relaxed);
     let written: Vec<u64> = clients.into_iter().map(|client| client.join().unwrap()).collect();
 

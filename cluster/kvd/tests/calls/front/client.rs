@@ -1,8 +1,11 @@
 //! The client of `kv`, with servers that hang, have no leader, or do not know an outcome.
 
+use std::assert_matches;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::process::{Command, Stdio};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixDatagram;
+use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -142,7 +145,7 @@ fn a_write_with_an_unknown_outcome_is_not_repeated() {
 
     let mut client = client_of(&[first.address, second.address]);
     let put = client.call("/v3/kv/put", &json!({ "key": base64("k") }));
-    assert!(matches!(&put, Err(Error::Unknown(text)) if text.contains("timed out")), "{put:?}");
+    assert_matches!(put, Err(Error::Unknown(text)) if text.contains("timed out"));
     assert_eq!(first.post_count(), 1);
     assert_eq!(second.post_count(), 0);
 }
@@ -175,19 +178,52 @@ fn chunked_responses_are_read() {
     }
 }
 
+/// Commands of `kv` that print the keys `a` and `ab`.
+const PRINTING_KEYS: [&[&str]; 2] =
+    [&["get", "--prefix", "a"], &["txn", "--then", "get a", "--then", "get ab"]];
+
+/// Stores the keys `a` and `ab`, and runs `kv` with this standard output.
+fn run_kv(arguments: &[&str], stdout: impl Into<Stdio>) -> Output {
+    let server = Server::start(Limits::default());
+    server.ask("MSET a 1 ab 2\r\nQUIT\r\n");
+    let mut kv = Command::new(rig::program("kv"));
+    kv.args(["--servers", &server.address.to_string()]).args(arguments);
+    kv.stdout(stdout).output().unwrap()
+}
+
 /// As in `kv status | head -n 0`.
 #[test]
 fn a_reader_may_close_the_pipe() {
-    let server = Server::start(Limits::default());
-    let mut kv = Command::new(rig::program("kv"))
-        .args(["--servers", &server.address.to_string(), "status"])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    drop(kv.stdout.take());
-    let output = kv.wait_with_output().unwrap();
-    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+    for arguments in PRINTING_KEYS.into_iter().chain([&["status"][..]]) {
+        let (_, writer) = std::io::pipe().unwrap();
+        let output = run_kv(arguments, writer);
+        assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+    }
+}
+
+/// The output is so short that it fails only when it is flushed.
+#[test]
+#[cfg(target_os = "linux")]
+fn output_that_cannot_be_written_is_an_error() {
+    for arguments in PRINTING_KEYS {
+        let full_disk = std::fs::File::options().write(true).open("/dev/full").unwrap();
+        let output = run_kv(arguments, full_disk);
+        assert_eq!(output.status.code(), Some(2), "{output:?}");
+    }
+}
+
+/// Each write to a datagram socket arrives by itself.
+#[test]
+fn keys_are_not_printed_line_by_line() {
+    for arguments in PRINTING_KEYS {
+        let (reader, writer) = UnixDatagram::pair().unwrap();
+        assert!(run_kv(arguments, OwnedFd::from(writer)).status.success());
+
+        let mut first_write = [0; 100];
+        reader.set_nonblocking(true).unwrap();
+        let length = reader.recv(&mut first_write).unwrap();
+        assert!(first_write[..length].ends_with(b"a\t1\nab\t2\n"), "{arguments:?}");
+    }
 }
 
 #[test]
