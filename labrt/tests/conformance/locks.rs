@@ -143,11 +143,11 @@ fn is_handed_over(wait_millis: u64) -> bool {
 
 /// Without a handover, the waiter wins now and then by chance. With one, it loses only if a busy
 /// machine has not let it fall asleep yet. So the test asks for a run of wins, and gives the waiter
-/// more time after a loss.
+/// more time after a loss. A waiter also wakes up every 250 ms, so the long waits end before that.
 #[test]
 fn a_thread_that_takes_a_lock_again_at_once_lets_a_waiting_thread_in() {
     const RUN: usize = 20;
-    const WAITS_MILLIS: [u64; 7] = [10, 25, 50, 100, 250, 500, 1000];
+    const WAITS_MILLIS: [u64; 7] = [10, 25, 50, 100, 225, 475, 975];
 
     let always_wins = |wait_millis| (0..RUN).all(|_| is_handed_over(wait_millis));
     assert!(WAITS_MILLIS.into_iter().any(always_wins));
