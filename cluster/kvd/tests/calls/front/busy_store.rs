@@ -18,6 +18,9 @@ fn post(path: &str, body: &str) -> String {
 /// A server with one key, at revision 2.
 fn server_with_one_key() -> Server {
     let server = Server::start(Limits::default());
+    // The first write would otherwise announce the store's version in the background. If that entry
+    // waits for the locked store, reads wait for it in rsm, and not in kvd's queue.
+    server.service.router.rsm().upgrade().unwrap();
     assert!(server.serves());
     server
 }
