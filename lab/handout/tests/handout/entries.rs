@@ -183,7 +183,7 @@ fn each_mistake_is_refused_with_its_cause() {
         (
             MANIFEST,
             tester,
-            "tester = {}\nservice-tester = {}",
+            "tester = {}\nservice-tester.path = \"../tester/service\"",
             "service-tester, which handouts do not",
         ),
         (SOLUTION, "Rsm, ", "Rsm, exactly_once, ", "uses `exactly_once` of rsm"),
