@@ -8,7 +8,7 @@
 //! snapshot at the same time, as servers with equal logs do.
 //!
 //! Heartbeats are due every 100 ms. On a virtual machine with two cores of an AMD EPYC, the longest
-//! gap that this command found was 108 ms.
+//! gap that this command found was 106 ms.
 
 use std::error::Error;
 use std::path::Path;

@@ -7,8 +7,8 @@
 //! in MiB. Files go to a directory under the system's temporary directory (`TMPDIR`), which is
 //! removed.
 //!
-//! On a virtual machine with two cores of an AMD EPYC, this command took 1.6 s and 1,209 MiB.
-//! With `250000 100 256`, it took 0.9 s and 304 MiB.
+//! On a virtual machine with two cores of an AMD EPYC, this command took 1.4 s and 1,209 MiB.
+//! With `250000 100 256`, it took 0.4 s and 304 MiB.
 
 use std::error::Error;
 use std::path::Path;
