@@ -57,6 +57,7 @@ pub fn empty_volume(id: u32) -> SimFolder {
 pub struct Job<T> {
     pub node: Node,
     pub result: Receiver<T>,
+    net: SimNet,
 }
 
 impl<T: Send + 'static> Job<T> {
@@ -69,12 +70,18 @@ impl<T: Send + 'static> Job<T> {
     ) -> Job<T> {
         net.attach(&node, ip(host));
         let (done, result) = channel::bounded(1);
-        let net = net.clone();
+        let own_net = net.clone();
         node.spawn_detached("main", move || {
             let _ = done.try_send(command()); // the operator may have stopped waiting
-            kill(&net, &Node::current());
+            kill(&own_net, &Node::current());
         });
-        Job { node, result }
+        Job { node, result, net: net.clone() }
+    }
+
+    /// Takes the machine off the network after a fault has crashed this process. The crash alone
+    /// stops only the tasks, and would leave their sockets open.
+    pub fn lose_power(&self) {
+        self.net.vanish(&self.node);
     }
 }
 

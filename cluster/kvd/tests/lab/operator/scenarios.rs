@@ -205,3 +205,17 @@ fn a_single_server_crashes_with_a_full_disk() {
     }
     lab_test!(options(), || run(Program::Service, plan));
 }
+
+/// `restore` listens at the server's address for a moment, which must be free again afterwards.
+#[test]
+fn a_restore_is_repeated_after_a_power_cut() {
+    fn plan(seed: u64) -> Plan {
+        let restore = action_on(FIRST, Restore { from_file: true, lost: Lost::None });
+        let steps = [100, 200, 300].map(|switch_point| {
+            let kind = FaultKind::InNextStart(switch_point);
+            Step { meanwhile: Some(Fault { kind, who: FIRST, at_ms: 0, lasts_ms: 0 }), ..restore }
+        });
+        Plan::with_steps(seed, 2, steps.into())
+    }
+    lab_test!(options(), || run(Program::Kvd, plan));
+}

@@ -311,7 +311,10 @@ impl World {
         let text = match self.wait_for(&job.result, COMMAND_LIMIT) {
             Some(Exit { code: 0, .. }) => return true,
             Some(exit) => exit.text,
-            None if job.node.is_crashed() => "its machine has crashed".to_owned(),
+            None if job.node.is_crashed() => {
+                job.lose_power();
+                "its machine has crashed".to_owned()
+            }
             None => breach("procedures work", &format!("`{command}` hangs")),
         };
         if !self.commands_may_fail {
