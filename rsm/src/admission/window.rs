@@ -13,6 +13,11 @@
 //! A request's *wait* lasts from its admission until its execution begins. With a slow disk or a
 //! long link, even a lone request waits long. That is no sign of overload, so this *idle wait*
 //! widens the limits. `timeout` is always the server's timeout for a client's request.
+//!
+//! The work is estimated from the mean cost of entries, so a few costly requests and reads can
+//! delay an answer until its clerk has left. Its retry would meet the same delay again and again.
+//! The limit on work therefore drops to a quarter of the timeout until an answer is in time again.
+//! Retries are then refused as overloaded, which makes their clerks wait longer.
 
 use std::time::Duration;
 
@@ -59,6 +64,8 @@ pub(super) struct Window {
     peak_requests: Peak<u64>,
     /// The longest that a request was in the log while others waited.
     peak_wait: Peak<Duration>,
+    /// Whether the latest answer came after its clerk must have left.
+    is_answering_late: bool,
     /// The service's own limit for the number of requests. At least 1.
     pub(super) max_requests: u64,
 }
@@ -71,6 +78,7 @@ impl Window {
             max_bytes: INITIAL_BYTES,
             peak_requests: Peak { value: 0, seen_at: long_ago },
             peak_wait: Peak { value: Duration::ZERO, seen_at: long_ago },
+            is_answering_late: false,
             max_requests: max_requests.max(1) as u64,
         }
     }
@@ -114,6 +122,10 @@ impl Window {
 
     /// The time that the machine may need for the unexecuted requests.
     fn work_limit(&self, timeout: Duration) -> Duration {
+        if self.is_answering_late {
+            return timeout / 4;
+        }
+
         // This much is still done in time if the requests cost twice their estimate.
         let safe_work = timeout * 2 / 5;
         // The machine should not run out of work while the next batch commits.
@@ -136,6 +148,12 @@ impl Window {
         }
 
         self.adjust_max_bytes(timeout, ahead, bytes, wait);
+    }
+
+    /// Learns from a request that is answered `now`, and was admitted behind the load `ahead`.
+    pub(super) fn record_answer(&mut self, timeout: Duration, ahead: Load, now: Instant) {
+        // A clerk waits for two timeouts.
+        self.is_answering_late = now - ahead.measured_at > 2 * timeout;
     }
 
     /// Scales the limit in bytes so that later requests wait for about as long as they should.

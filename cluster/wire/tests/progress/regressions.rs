@@ -146,6 +146,25 @@ fn clerks_wait_for_the_reply_to_their_retry() {
     lab_test!(options(), body);
 }
 
+/// Behind a costly write and a costly read, each write was answered just after its clerk had left.
+/// The retry was admitted immediately, and met the same delay.
+#[test]
+fn answers_do_not_keep_coming_too_late() {
+    let body = run_with::<Costly>(|environment| {
+        environment.sync_times = vec![ms(131); 3];
+        environment.latency = ms(108);
+        environment.cost_secs = Uneven { usual: 0.021, high: 0.884, high_share: 0.37 };
+        environment.read_share = 0.9;
+        environment.reads = ReadIndex;
+        environment.clients = 13;
+        environment.deadline = ms(9600);
+        environment.allow_for_documented_limits();
+        // The clerks fall into step only now and then.
+        environment.measured_requests = 800;
+    });
+    lab_test!(options(), body);
+}
+
 /// With a fixed send window of 256 KiB, each value needed five round trips, which took longer than
 /// the timeout.
 #[test]
