@@ -147,6 +147,8 @@ impl Environment {
         } else if self.highest_cost() > self.timeout / 5 {
             self.min_share = MIN_SHARE_WITH_COSTLY_REQUESTS;
             self.measured_requests = MEASURED_REQUESTS;
+        } else if self.mean_demand().has_two_bottlenecks_at_times() {
+            self.measured_requests = MEASURED_REQUESTS;
         }
     }
 

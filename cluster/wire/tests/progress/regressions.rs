@@ -158,7 +158,6 @@ fn answers_do_not_keep_coming_too_late() {
         environment.reads = ReadIndex;
         environment.clients = 13;
         environment.deadline = ms(9600);
-        environment.allow_for_documented_limits();
         // The clerks fall into step only now and then.
         environment.measured_requests = 800;
     });

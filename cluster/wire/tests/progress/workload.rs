@@ -24,6 +24,12 @@ impl Demand {
     pub(crate) fn has_two_bottlenecks(self) -> bool {
         self.machine.min(self.link) >= self.bottleneck() / 2.0
     }
+
+    /// Whether the other one is at least a quarter as busy, so that a streak of its heavy requests
+    /// makes it a second bottleneck for a while.
+    pub(crate) fn has_two_bottlenecks_at_times(self) -> bool {
+        self.machine.min(self.link) >= self.bottleneck() / 4.0
+    }
 }
 
 /// What a request asks of the group.
