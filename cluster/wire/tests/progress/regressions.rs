@@ -158,7 +158,8 @@ fn answers_do_not_keep_coming_too_late() {
         environment.reads = ReadIndex;
         environment.clients = 13;
         environment.deadline = ms(9600);
-        // The clerks fall into step only now and then.
+        // The clerks fall into step only now and then, so even this long run shows the fault under
+        // only a third of the seeds. The full CI runs twenty.
         environment.measured_requests = 800;
     });
     lab_test!(options(), body);
