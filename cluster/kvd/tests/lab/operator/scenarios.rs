@@ -94,6 +94,18 @@ fn foreign_servers_make_no_healthy_server_exit() {
     lab_test!(options(), || run(Program::Kvd, plan));
 }
 
+/// The restored server's options list neither of the other two members, so its directory counts
+/// them as removed. It exits once both have called, but the first one gets its handshake.
+#[test]
+fn a_restore_with_outdated_options_removes_no_member() {
+    fn plan(seed: u64) -> Plan {
+        let replace = action_on(FIRST, ReplaceMachine { is_dead: true });
+        let restore = mistake_on(FIRST, Mistake::RestoreOnOne { from_file: false });
+        Plan::with_steps(seed, 3, vec![replace, replace, restore])
+    }
+    lab_test!(options(), || run(Program::Kvd, plan));
+}
+
 /// The members have changed, so the copies call the originals, and no write has made them stale.
 #[test]
 fn copies_of_an_idle_cluster_make_no_original_exit() {
