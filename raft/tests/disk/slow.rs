@@ -50,6 +50,31 @@ fn check_successor_stays(write_times: &[u64]) {
     }
 }
 
+/// Each proposal finds idle followers, whose replies then wait for the disk. The leader then sends
+/// heartbeats that need no save, and check-quorum must let them cross a long link.
+#[test]
+fn a_leader_survives_slow_saves_of_distant_followers() {
+    for seed in 0..40 {
+        let run = sim::run(Config::new(seed), check_leader_stays_between_pauses);
+        run.result.unwrap_or_else(|failure| panic!("seed {seed}: {failure}"));
+    }
+}
+
+/// Draws links and disks up to the limits of real servers, and proposes now and then.
+fn check_leader_stays_between_pauses() {
+    let network = Network::new();
+    let latency = Duration::from_millis(labrt::random_range(100..=250));
+    network.set_latency(latency..=latency);
+    let group = start_group(&network, &[labrt::random_range(200..=1000); 3]);
+
+    let leader = await_commit(&group);
+    let term = leader.state().term;
+    for _ in 0..10 {
+        sleep(Duration::from_millis(labrt::random_range(0..3000)));
+        assert_eq!(leader.propose("x").map(|proposed| proposed.term), Ok(term), "it was deposed");
+    }
+}
+
 /// The followers need longer than an election timeout to save the new leader's first entry, and
 /// answer nothing until then. Check-quorum must not take that for a partition.
 #[test]

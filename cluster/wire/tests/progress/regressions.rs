@@ -165,6 +165,22 @@ fn answers_do_not_keep_coming_too_late() {
     lab_test!(options(), body);
 }
 
+/// The followers' replies waited for their disks. The leader then sent heartbeats that need no
+/// save, but a large value delayed them, and it stepped down.
+#[test]
+fn a_leader_of_distant_servers_with_slow_disks_stays() {
+    let body = run_with::<Kvraft>(|environment| {
+        environment.network = Network::Wire;
+        environment.sync_times = vec![SECOND; 5];
+        environment.latency = ms(195);
+        environment.bandwidth = 17 * MBIT;
+        environment.value_bytes = Uneven { usual: 2256.0, high: MIB, high_share: 0.5 };
+        environment.timeout = ms(4400);
+        *environment = environment.clone().with_load(0.2);
+    });
+    lab_test!(options(), body);
+}
+
 /// With a fixed send window of 256 KiB, each value needed five round trips, which took longer than
 /// the timeout.
 #[test]

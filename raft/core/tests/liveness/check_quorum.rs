@@ -38,6 +38,26 @@ fn a_leader_that_hears_no_majority_steps_down() {
     assert!(leader.propose("y").proposed.is_none());
 }
 
+/// Followers with slow disks may be saving the uncommitted entries, so they get a second timeout.
+#[test]
+fn slow_disks_double_the_wait_only_for_uncommitted_entries() {
+    for (has_uncommitted_entry, timeouts) in [(false, 1), (true, 2)] {
+        let mut leader = leader_of(3, &[1]);
+        leader.node.tolerate_slow_disks();
+        let committed = leader.propose("x");
+        leader.receive_all_successes(&committed);
+        if has_uncommitted_entry {
+            leader.propose("y");
+        }
+
+        for _ in 0..timeouts * HEARTBEATS_PER_TIMEOUT {
+            assert!(leader.node.is_leader(), "it steps down before {timeouts} timeouts");
+            leader.tick_after(HEARTBEAT);
+        }
+        assert_eq!(leader.role(), RoleKind::Follower, "after {timeouts} timeouts");
+    }
+}
+
 /// Answers of a majority, which includes the leader, keep it in office. Those of a minority do not.
 #[test]
 fn answers_of_a_majority_keep_the_leader() {

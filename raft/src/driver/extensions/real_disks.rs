@@ -22,7 +22,8 @@ impl Raft {
     /// Lets the group elect and keep a leader although a write to a disk takes up to a second.
     /// Without this, writes must take less than about 100 ms. Call it on every server, after each
     /// start; real servers do. In exchange, a failed election may take up to
-    /// [`disk_patience`](crate::timing::Timing::disk_patience) to be repeated.
+    /// [`disk_patience`](crate::timing::Timing::disk_patience) to be repeated, and a leader that is
+    /// cut off with uncommitted entries steps down after two election timeouts instead of one.
     pub fn tolerate_slow_disks(&self) {
         self.shared.state.lock().node.tolerate_slow_disks();
     }

@@ -27,8 +27,8 @@ impl Node {
     pub(super) fn saved_by_slow_follower(&self, peer: ServerId) -> Option<LogPosition> {
         let follower = self.slow_follower(peer)?;
 
-        // React after one heartbeat interval, which leaves the rest of the election timeout for the
-        // next heartbeat's round trip.
+        // React after one heartbeat interval. Check-quorum allows for the next heartbeat's round
+        // trip.
         let is_late = self.now.since(follower.heard) >= self.config.timing.heartbeat;
         if !is_late || follower.matched() == Index::ZERO {
             return None;
