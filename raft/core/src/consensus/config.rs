@@ -105,7 +105,8 @@ impl Node {
     /// Lets the group elect and keep a leader although a save takes longer than an election
     /// timeout. A candidate then waits up to [`Timing::disk_patience`] for its votes, and a new
     /// leader as long for its first commit. After that, it sends heartbeats that a follower can
-    /// answer while it is saving.
+    /// answer while it is saving, and check-quorum waits twice as long while entries are
+    /// uncommitted.
     #[doc(hidden)]
     pub fn tolerate_slow_disks(&mut self) {
         self.durable.may_be_slow = true;

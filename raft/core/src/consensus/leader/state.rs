@@ -4,7 +4,7 @@
 //! The file also records who has replied, for two extensions of the paper:
 //!
 //! - With *check-quorum* (dissertation §6.2), a leader steps down if no majority has replied for
-//!   the maximum election timeout.
+//!   the maximum election timeout, or for longer if slow disks may be saving its entries.
 //! - A follower that has lost its disk is *recovering* until it has the log again, and counts
 //!   towards no majority in the meantime.
 
