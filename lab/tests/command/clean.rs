@@ -99,6 +99,56 @@ fn the_saved_runs_of_the_playground_stay() {
     assert!(!project.path("target/lab/basic_4b-1").exists());
 }
 
+/// The user has saved runs before and after setting `CARGO_TARGET_DIR`, and with the model
+/// solutions.
+#[test]
+fn saved_runs_stay_in_each_target_folder() {
+    if !rig::is_installed("make") {
+        return;
+    }
+    let project = Project::with(CHECKOUT);
+    let folders = ["my out", "target", "target/solutions/target"];
+    for folder in folders {
+        project.write(&format!("{folder}/{SAVED_RUN}"), folder);
+        project.write(&format!("{folder}/debug/a"), "");
+    }
+
+    assert_result(&project.run(["make", "clean"], "my out", "my out"), PASS, "Removed");
+    for folder in folders {
+        assert_eq!(fs::read_to_string(project.path(folder).join(SAVED_RUN)).unwrap(), folder);
+        assert!(!project.path(folder).join("debug").exists(), "the build in {folder} is left");
+    }
+}
+
+#[test]
+fn the_model_solutions_leave_the_projects_build_alone() {
+    if !rig::is_installed("make") {
+        return;
+    }
+    let project = Project::with(HANDOUT);
+    project.write(".cargo/environment", "export CARGO_TARGET_DIR=target\n");
+    project.write("target/debug/a", "");
+    project.write("outer/debug/a", "");
+
+    assert_result(&project.run(["make", "clean"], "outer", "target"), PASS, "Removed");
+    assert!(!project.path("target").exists());
+    assert!(project.path("outer/debug/a").exists());
+}
+
+#[cfg(unix)]
+#[test]
+fn a_link_to_another_disk_stops_the_command() {
+    if !rig::is_installed("make") {
+        return;
+    }
+    let project = Project::with(HANDOUT);
+    project.write("scratch/thesis.tex", "");
+    std::os::unix::fs::symlink("scratch", project.path("target")).unwrap();
+
+    assert_result(&project.make_clean(), ERROR, "Empty scratch yourself");
+    assert!(project.path("target/thesis.tex").exists());
+}
+
 #[test]
 fn an_edit_that_only_the_copy_of_the_solutions_has_stops_the_command() {
     if !rig::is_installed("make") {
