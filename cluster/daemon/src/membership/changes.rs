@@ -150,7 +150,10 @@ impl Cluster {
     /// If no server answers, or if the servers run a release that is too old.
     pub(crate) fn first_list(&self) -> anyhow::Result<Vec<Peer>> {
         let answers = self.collect_reports();
-        refuse_outdated(&answers.own_cluster)?;
+        // An operator must be able to list and remove an outdated server through the others.
+        if answers.own_cluster.iter().all(|(_, report)| report.is_outdated()) {
+            refuse_outdated(&answers.own_cluster)?;
+        }
 
         let peers = self.evaluate(answers, None).peers;
         ensure!(!peers.is_empty(), "no server lists its members: {}", self.problem());

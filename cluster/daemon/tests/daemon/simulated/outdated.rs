@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 
 use super::fixture::{
     ALL, Cluster, EXIT_FAILED, EXIT_MISCONFIGURED, PLAIN, SERVER_PORT, assert_failed, connect, ip,
-    member_list, restart, simulate, try_add,
+    member_list, simulate, try_add, wait_until_ready,
 };
 
 const ADVICE: &str = "older than 0.2.0. Upgrade all servers to 0.2.0 first";
@@ -83,8 +83,27 @@ fn one_outdated_server_does_not_stop_the_others() {
         cluster.add(ALL, 1);
         let _outdated = replace_by_outdated(cluster, 1);
 
-        restart(cluster, 2, ALL);
         assert_eq!(cluster.add(ALL, 1), 2);
         assert_eq!(cluster.run("member", ALL, "list").lines().count(), 3);
+    });
+}
+
+/// Server 1 has missed the rollout of 0.2.0, and server 2 is the first to get this release.
+#[test]
+fn a_server_does_not_start_beside_an_outdated_one() {
+    simulate(PLAIN, |cluster| {
+        cluster.start(ALL);
+        cluster.add(ALL, 1);
+        let outdated = replace_by_outdated(cluster, 1);
+
+        cluster.kill(2);
+        cluster.serve(2, &format!("--cluster {}", member_list(ALL)));
+        let reason = format!("server 1: it runs a release {ADVICE}");
+        assert_failed(&cluster.wait_for_exit(2), EXIT_MISCONFIGURED, &reason);
+
+        outdated.stop();
+        cluster.serve(2, &format!("--cluster {}", member_list(ALL)));
+        wait_until_ready(2);
+        assert_eq!(cluster.add(ALL, 1), 2);
     });
 }
