@@ -11,15 +11,30 @@ use std::process::Command;
 use anyhow::{Context as _, Result};
 
 use crate::bugs::{self, Bug};
-use crate::edits::Edit;
 use crate::plant::plant;
 use crate::{Asked, Files, Plan, Track, WorkspaceCopy, lies_in, names, tracked_files};
 
 /// The switch that hides the steps of our Raft from the checker.
 const BLACK_BOX: &str = "black-box";
 
-/// The folders with bugs that a copy with only the course lacks.
-const OPTIONAL_FOLDERS: [&str; 2] = ["cluster", "services"];
+/// A folder that a copy with only the course lacks.
+struct OptionalFolder {
+    name: &'static str,
+    /// Its packages with lab tests, which may be the only ones to catch a bug in the libraries.
+    packages: &'static [&'static str],
+}
+
+const OPTIONAL_FOLDERS: [OptionalFolder; 2] = [
+    OptionalFolder { name: "cluster", packages: &["kvd"] },
+    OptionalFolder { name: "services", packages: &["jobs", "shardbank"] },
+];
+
+impl OptionalFolder {
+    fn is_needed_by(&self, bug: &Bug) -> bool {
+        bug.edits.iter().any(|edit| lies_in(&edit.file, self.name))
+            || bug.tests.iter().any(|package| self.packages.contains(&package.as_str()))
+    }
+}
 
 /// The Raft into which bugs are planted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,13 +54,12 @@ impl Raft {
         }
     }
 
-    /// Its bugs, except for those in one of the optional folders, if that has been deleted. A bug's
-    /// position is the number of its switch.
+    /// Its bugs, except for those that need the code or the tests of an optional folder that has
+    /// been deleted. A bug's position is the number of its switch.
     pub fn bugs(self, root: &Path) -> Result<Vec<Bug>> {
         let mut bugs = bugs::read(&root.join(self.folder()))?;
-        for folder in OPTIONAL_FOLDERS.iter().filter(|folder| !root.join(folder).exists()) {
-            let is_in_folder = |edit: &Edit| lies_in(&edit.file, folder);
-            bugs.retain(|bug| !bug.edits.iter().any(is_in_folder));
+        for folder in OPTIONAL_FOLDERS.iter().filter(|folder| !root.join(folder.name).exists()) {
+            bugs.retain(|bug| !folder.is_needed_by(bug));
         }
         Ok(bugs)
     }
@@ -128,5 +142,23 @@ mod tests {
 
         let bugs = Raft::Own.bugs(root.path()).unwrap();
         assert_eq!(Vec::from_iter(bugs.iter().map(|bug| &bug.id)), ["services", "rafft"]);
+    }
+
+    /// The course's packages are those at the top, where their folders have their names.
+    #[test]
+    fn with_only_the_course_no_bug_names_the_tests_of_another_package() {
+        let root = crate::root().unwrap();
+        let mut files = tracked_files(&root).unwrap();
+        files.retain(|path, _| path.starts_with(Raft::Own.folder()));
+        let course = tempfile::tempdir().unwrap();
+        crate::write(files.iter().map(|(path, file)| (path, &file.bytes)), course.path()).unwrap();
+
+        let bugs = Raft::Own.bugs(course.path()).unwrap();
+        assert!(bugs.iter().any(|bug| bug.tests == ["rsm"]));
+        for bug in bugs {
+            for package in bug.tests {
+                assert!(root.join(&package).is_dir(), "{} needs {package}", bug.id);
+            }
+        }
     }
 }
