@@ -17,9 +17,12 @@ const CARGO_CONFIG: &str = ".cargo/config.toml";
 const VENDORED: &str = "directory = \"vendor\"\n";
 /// Files without which a handout is incomplete, and which many users tell git to ignore.
 const OFTEN_IGNORED: [&str; 3] = [CARGO_CONFIG, "Cargo.lock", ".editorconfig"];
+/// The file that marks cargo's build folder, which `CARGO_TARGET_DIR` may give any name.
+const BUILD_TAG: &str = "CACHEDIR.TAG";
 
 /// The files under version control, and new ones that are not ignored, in the order of their paths.
-/// If git cannot list the files of `root`, these are all files that no `.gitignore` names.
+/// If git cannot list the files of `root`, these are all files that no `.gitignore` names. Build
+/// folders are left out in both cases.
 pub fn tracked(root: &Path) -> Result<Vec<String>> {
     // Ask git only if `root` has its own `.git`. Otherwise git would use an enclosing repository,
     // which may ignore every file in `root`.
@@ -33,10 +36,18 @@ pub fn tracked(root: &Path) -> Result<Vec<String>> {
 
     let mut names = BTreeSet::new();
     match listed {
-        Some(listed) => names.extend(listed.split('\0').map(str::to_owned)),
+        Some(listed) => names.extend(outside_build_folders(&listed).map(str::to_owned)),
         None => walk(root, "", Vec::new(), &mut names)?,
     }
     Ok(names.into_iter().filter(|name| root.join(name).is_file()).collect())
+}
+
+/// The names in a list from git, except for those in a folder with a [`BUILD_TAG`].
+fn outside_build_folders(listed: &str) -> impl Iterator<Item = &str> {
+    let names = listed.split('\0');
+    let folders = names.clone().filter_map(|name| name.strip_suffix(BUILD_TAG));
+    let folders: Vec<&str> = folders.filter(|folder| folder.ends_with('/')).collect();
+    names.filter(move |name| !folders.iter().any(|folder| name.starts_with(folder)))
 }
 
 /// The [`tracked`] files with their contents, for a copy of the workspace in another folder.
@@ -98,8 +109,7 @@ fn walk(
 
         if !is_folder {
             names.insert(path);
-        } else if !entry.path().join("CACHEDIR.TAG").exists() {
-            // That file marks cargo's build folder, which CARGO_TARGET_DIR may give any name.
+        } else if !entry.path().join(BUILD_TAG).exists() {
             walk(root, &format!("{path}/"), ignored.clone(), names)?;
         }
     }

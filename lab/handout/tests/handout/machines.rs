@@ -121,3 +121,16 @@ fn a_personal_ignore_file_hides_no_file_that_a_handout_needs() {
     handout::write([("Cargo.lock", ""), (".git/info/exclude", "*.lock\n")], &root).unwrap();
     assert_eq!(handout::tracked(&root).unwrap(), ["Cargo.lock"]);
 }
+
+/// No `.gitignore` knows the folder that the user has chosen with `CARGO_TARGET_DIR`.
+#[test]
+fn a_build_folder_in_a_clone_is_no_source() {
+    if git::is_missing() {
+        return;
+    }
+    let root = empty_folder("building");
+    succeed(git::isolated("git").args(["init", "--quiet"]).current_dir(&root));
+    let files = ["build/CACHEDIR.TAG", "build/debug/lab", "build.rs", "lab/build/a.rs"];
+    handout::write(files.map(|name| (name, "")), &root).unwrap();
+    assert_eq!(handout::tracked(&root).unwrap(), ["build.rs", "lab/build/a.rs"]);
+}
