@@ -48,8 +48,8 @@ impl Fingerprint {
         TypeInfo::of::<T>().can_read(self)
     }
 
-    /// The *shallow* fingerprint that early releases gave `T`, or `None` if it equals the current
-    /// one. The manual's page on upgrading lists those releases.
+    /// The *shallow* fingerprint that releases up to 0.1.4 gave `T`, or `None` if it equals the
+    /// current one.
     ///
     /// They stopped at the first type that
     /// [checks its input](crate::stored_types#types-that-check-their-input), so their fingerprint

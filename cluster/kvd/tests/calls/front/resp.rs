@@ -472,7 +472,6 @@ fn a_long_deletion_is_one_transaction() {
     exchange(stream, &format!("MSET{keys}"), error);
 }
 
-/// A key that is too long must not abort a long DEL halfway.
 #[test]
 fn a_long_deletion_with_an_invalid_key_deletes_nothing() {
     let server = Server::start(Limits::default());
