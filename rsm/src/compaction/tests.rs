@@ -5,7 +5,7 @@ use super::Compaction;
 /// Whether a snapshot is due after commands of `executed` bytes, with a limit of 1,000 bytes.
 fn is_due(executed: usize, raft_state: usize) -> bool {
     let mut compaction = Compaction::new(Some(1000));
-    compaction.record_execution(executed, 0);
+    compaction.record_execution(executed);
     compaction.is_due(|| raft_state)
 }
 

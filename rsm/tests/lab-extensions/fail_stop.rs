@@ -152,6 +152,21 @@ fn a_server_whose_restore_panics_does_not_start() {
     });
 }
 
+/// anyhow, for one, prints an error together with all its sources.
+#[test]
+fn an_error_of_a_start_states_its_cause_once() {
+    const CAUSE: &str = "the cause";
+
+    let snapshot = Error::from(rsm::RestoreError { reason: CAUSE.to_owned() });
+    let log = Error::from(raft::Error::Unreadable(CAUSE.to_owned()));
+    for error in [snapshot, log] {
+        let first: &dyn std::error::Error = &error;
+        let chain = std::iter::successors(Some(first), |error| (*error).source());
+        let report: String = chain.map(ToString::to_string).collect();
+        assert_eq!(report.matches(CAUSE).count(), 1, "{report}");
+    }
+}
+
 /// A request above the size limit is rejected before anything happens. A large one below the limit
 /// is executed, and is read back after a restart.
 #[test]

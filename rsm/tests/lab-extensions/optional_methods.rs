@@ -273,13 +273,13 @@ fn the_macro_for_requests_takes_further_items() {
         impl {
             const VERSION: u32 = 3;
 
-            fn upgraded(&mut self, version: u32) {
-                self.0 = version;
+            fn upgraded(&mut self, versions: std::ops::RangeInclusive<u32>) {
+                self.0 = *versions.end();
             }
         }
     }
 
     let mut switch = Switch::default();
-    switch.upgraded(Switch::VERSION);
+    switch.upgraded(1..=Switch::VERSION);
     assert_eq!(switch.do_op(Request::Get(Get)), Reply::Get(3));
 }

@@ -1,5 +1,5 @@
 //! Every restore resets a field that snapshots lack. So that all servers agree on it, they also
-//! reset it before their first request.
+//! reset it when they start.
 
 use std::time::Duration;
 
@@ -91,12 +91,34 @@ fn a_server_that_installs_a_snapshot_agrees_with_those_that_have_executed_the_lo
     });
 }
 
+/// A program can take a snapshot by hand, or set a limit at its next start.
 #[test]
-fn a_group_without_snapshots_keeps_the_field() {
+fn a_group_without_a_limit_resets_the_field_too() {
     for_seeds(1, |_| {
         let group = labrpc::Group::new(1);
         let servers = start_plain_group(&group, None);
-        assert_eq!(servers[wait_for_leader(&servers)].submit(()), Ok((7, 7)));
+        let server = &servers[wait_for_leader(&servers)];
+        server.take_snapshot();
+        assert_eq!(server.submit(()), Ok((7, 0)));
+
+        for max_raft_state in [None, Some(MAX_RAFT_STATE)] {
+            let servers = start_plain_group(&group, max_raft_state);
+            assert_eq!(servers[wait_for_leader(&servers)].submit(()), Ok((7, 0)));
+        }
+    });
+}
+
+/// The command `restore` must reach the results that the servers had.
+#[test]
+fn the_replay_of_a_log_without_a_snapshot_resets_the_field_too() {
+    for_seeds(1, |_| {
+        let group = labrpc::Group::new(1);
+        let servers = start_plain_group(&group, None);
+        assert_eq!(servers[wait_for_leader(&servers)].submit(()), Ok((7, 0)));
+        servers[0].kill();
+
+        let check = |replayed: &mut Settings| assert_eq!(replayed.unstored, 0);
+        Rsm::replay(group.hosts()[0].disk().copy(), SETTINGS, check).unwrap();
     });
 }
 

@@ -60,27 +60,30 @@ impl<const VERSION: u32> StateMachine for Fragile<VERSION> {
 
     fn copy_to_save(&self) -> Option<Self> {
         self.trap.spring_at("copy_to_save");
-        self.trap_of_copy.map(Self::with_trap)
+        self.trap_of_copy.map(|trap| Fragile { count: self.count, ..Self::with_trap(trap) })
     }
 
     fn discard(&mut self) {
         self.trap.spring_at("discard");
     }
 
-    fn upgraded(&mut self, _: u32) {
+    fn upgraded(&mut self, _: std::ops::RangeInclusive<u32>) {
         self.trap.spring_at("upgraded");
     }
 }
 
 impl<const VERSION: u32> Snapshot for Fragile<VERSION> {
     fn snapshot(&self) -> Vec<u8> {
-        self.trap.spring_at("snapshot");
+        let is_initial = self.count == 0;
+        self.trap.spring_at(if is_initial { "initial snapshot" } else { "snapshot" });
         self.count.snapshot()
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        self.trap.spring_at("restore");
-        self.count.restore(snapshot)
+        self.count.restore(snapshot)?;
+        let is_initial = self.count == 0;
+        self.trap.spring_at(if is_initial { "initial restore" } else { "restore" });
+        Ok(())
     }
 
     fn take_freed_bytes(&mut self) -> usize {

@@ -14,6 +14,7 @@ mod pulled_shards;
 mod replicas;
 mod servers;
 mod setup;
+mod upgrades;
 
 use std::time::Duration;
 

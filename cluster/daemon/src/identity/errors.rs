@@ -22,6 +22,7 @@ pub(crate) fn cannot_start(error: rsm::Error) -> anyhow::Error {
     use raft::offline::CorruptState;
     match error {
         rsm::Error::Snapshot(_)
+        | rsm::Error::InitialState(_)
         | rsm::Error::Type(_)
         | rsm::Error::Raft(
             Error::Unreadable(_)

@@ -44,12 +44,15 @@ impl Snapshot for Counters {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
+        let by_client: BTreeMap<usize, u64> = labgob::decode(snapshot)?;
         match self.restoring {
+            // Every start restores the initial state.
+            _ if by_client.is_empty() => {}
             Restoring::Works => {}
             Restoring::Takes(time) => labrt::sleep(time),
             Restoring::Fails => return Err(RestoreError { reason: "it is broken".to_owned() }),
         }
-        self.by_client = labgob::decode(snapshot)?;
+        self.by_client = by_client;
         Ok(())
     }
 }

@@ -3,6 +3,8 @@
 //! Each build is a module of its own, so that its types can have the same names as in the others,
 //! just as they would in successive versions of a program.
 
+use std::ops::RangeInclusive;
+
 use rsm::StateMachine;
 use rsm::exactly_once::Service;
 use serde::{Deserialize, Serialize};
@@ -12,7 +14,7 @@ use serde::{Deserialize, Serialize};
 pub struct State {
     /// The number of requests so far. Each gets the next number as its reply, or *ticket*.
     pub tickets: u64,
-    /// The version of each call of `upgraded`, and the number of tickets before it.
+    /// Each version that `upgraded` has got, and the number of tickets before it.
     pub upgrades: Vec<(u32, u64)>,
     /// The fields that builds 1, 2 and 3 have added, as far as this build has them.
     pub counters: Vec<u64>,
@@ -50,7 +52,7 @@ macro_rules! build {
             #[derive(Clone, Default, Serialize, Deserialize)]
             pub struct Office {
                 tickets: u64,
-                /// Each call of `upgraded`, with the number of tickets before it.
+                /// Each version that `upgraded` has got, with the number of tickets before it.
                 upgrades: Vec<(u32, u64)>,
                 $(#[serde(default)] $field: u64,)*
             }
@@ -66,8 +68,8 @@ macro_rules! build {
                     self.tickets
                 }
 
-                fn upgraded(&mut self, version: u32) {
-                    self.upgrades.push((version, self.tickets));
+                fn upgraded(&mut self, versions: RangeInclusive<u32>) {
+                    self.upgrades.extend(versions.map(|version| (version, self.tickets)));
                 }
 
                 /// Covers both ways of taking a snapshot: from a copy, and in place.

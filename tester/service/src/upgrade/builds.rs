@@ -4,6 +4,8 @@
 //! those in [`before`]. The new build adds a request and its reply, a field in the old reply, and
 //! two fields in the state.
 
+use std::ops::RangeInclusive;
+
 use rsm::StateMachine;
 use rsm::exactly_once::Service;
 use rsm::queries::Queries;
@@ -76,8 +78,8 @@ pub(super) mod before {
 
         const VERSION: u32 = M::VERSION;
 
-        fn upgraded(&mut self, version: u32) {
-            self.own.upgraded(version);
+        fn upgraded(&mut self, versions: RangeInclusive<u32>) {
+            self.own.upgraded(versions);
         }
 
         fn do_op(&mut self, Input::Own(request): Self::Request) -> Self::Reply {
@@ -138,12 +140,14 @@ pub(super) mod after {
 
         const VERSION: u32 = M::VERSION + 1;
 
-        /// A restart replays the log, so this build also executes the old version's activation.
-        fn upgraded(&mut self, version: u32) {
-            if version == M::VERSION {
-                self.own.upgraded(version);
+        /// The service's own machine gets those of the versions that it knows. At this build's
+        /// activation that is none, so the tests fail if an unrelated version repeats or undoes one
+        /// of its steps.
+        fn upgraded(&mut self, versions: RangeInclusive<u32>) {
+            self.own.upgraded(*versions.start()..=M::VERSION.min(*versions.end()));
+            if versions.contains(&Self::VERSION) {
+                self.is_upgraded = true;
             }
-            self.is_upgraded = version >= Self::VERSION;
         }
 
         fn do_op(&mut self, input: Self::Request) -> Self::Reply {

@@ -132,7 +132,7 @@ impl Group {
 
     /// The checkpoint that the last clean stop has left.
     pub(crate) fn checkpoint(&self) -> Option<Checkpoint> {
-        self.identity.as_ref()?.stored.lock().checkpoint.clone()
+        self.identity.as_ref()?.stored.lock().reachable_checkpoint()
     }
 
     /// Replaces that checkpoint. Call it after [`finish`](Group::finish).

@@ -1,4 +1,4 @@
-//! Follows each row of the table in docs/services/upgrade.md, in its order. No later build may
+//! Makes the changes of docs/services/upgrade.md. No later build may
 //! change a balance that a client was told.
 //!
 //! The logs stay far below their limit. So unless a test runs `snapshot`, each restart and each
@@ -29,6 +29,8 @@ const MORE_REQUESTS: Program = run::<builds::more_requests::Account>;
 const WITH_FEE: Program = run::<builds::with_fee::Account>;
 const WITH_HIGHER_FEE: Program = run::<builds::with_higher_fee::Account>;
 const TIDIED: Program = run::<builds::tidied::Account>;
+const WIDENED: Program = run::<builds::widened::Account<1>>;
+const WIDENED_EARLIER: Program = run::<builds::widened::Account<4>>;
 const LONGER_REPLIES: Program = |line, process| {
     App::with_queries(builds::longer_replies::Wallet::default()).run(arguments(line), process)
 };
@@ -267,4 +269,39 @@ fn deposit_before_and_after_fee(cluster: &mut Cluster) -> SimFolder {
     send_any_request(cluster, 100);
     assert_eq!(deposit_100(cluster), 199);
     backup
+}
+
+#[test]
+fn a_later_version_does_not_move_the_data_again() {
+    simulate_once(FIRST, |cluster| {
+        start_with_100(cluster);
+        roll_out(cluster, WIDENED, 100);
+        send_any_request(cluster, 100);
+        assert_eq!(deposit_100(cluster), 199);
+
+        roll_out(cluster, WIDENED_EARLIER, 199);
+        send_any_request(cluster, 199);
+        assert_eq!(deposit_100(cluster), 298);
+        assert_all_restart_with(cluster, 298);
+    });
+}
+
+#[test]
+fn the_step_of_a_version_that_the_cluster_skips_is_taken() {
+    simulate_once(FIRST, |cluster| {
+        start_with_100(cluster);
+        roll_out(cluster, WIDENED_EARLIER, 100);
+        send_any_request(cluster, 100);
+        assert_eq!(deposit_100(cluster), 199);
+        assert_all_restart_with(cluster, 199);
+    });
+}
+
+#[test]
+fn a_new_cluster_takes_the_steps_of_all_versions() {
+    simulate_once(WIDENED_EARLIER, |cluster| {
+        cluster.start(ALL);
+        assert_eq!(deposit_100(cluster), 99);
+        assert_all_restart_with(cluster, 99);
+    });
 }

@@ -62,7 +62,7 @@ const LIBRARIES: [Unit; 4] = [
         prefixes: &[
             "rsm/src/admission/mod",
             "rsm/src/compaction.rs",
-            "rsm/src/operation",
+            "rsm/src/entry",
             "rsm/src/panics",
             "rsm/src/pending",
             "rsm/src/reader",

@@ -1,5 +1,5 @@
-//! A harmless change of a service is rolled out, and an edit of a request halts at the first server
-//! (docs/services/determinism.md). Unless a test allows withdrawals, any alarm fails its run.
+//! A harmless change of a service is rolled out, and a build with an edited request refuses to
+//! start (docs/services/differences.md). A server that withdraws fails the run.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,17 +7,16 @@ use std::time::Duration;
 
 use daemon::{Client, Exit};
 use labrt::{JoinHandle, sleep};
-use rsm::exactly_once::{CallError, allow_withdrawals};
 
 use super::journal::{
     Clock, Edited, First, Grown, Journal, Request, Reworded, SERIALIZING_TIME, Versioned,
     VersionedAndEdited, program, with_after_restore,
 };
 use crate::simulated::fixture::{
-    ALL, Cluster, EXIT_FAILED, PLAIN, Program, STUCK, STUCK_REQUEST_TIME, TINY_LOG, assert_failed,
-    http_get, member_list, next_server, simulate, simulate_once, wait_for,
+    ALL, Cluster, EXIT_FAILED, EXIT_MISCONFIGURED, PLAIN, Program, STUCK, STUCK_REQUEST_TIME,
+    TINY_LOG, assert_failed, member_list, next_server, simulate, simulate_once, wait_for,
+    wait_until_ready,
 };
-use crate::simulated::warnings::{assert_no_warning, assert_warned, capture_warnings};
 
 const FIRST: Program = program::<Journal<First>>;
 const REWORDED: Program = program::<Journal<Reworded>>;
@@ -86,36 +85,37 @@ impl SteadyClient {
     }
 }
 
-/// Starts a server with `build`, and returns whether it becomes ready rather than withdraws.
-fn start(cluster: &mut Cluster, id: u8, build: Program, options: &str) -> bool {
+/// Starts a server with `build`, without waiting for it.
+fn start(cluster: &mut Cluster, id: u8, build: Program, options: &str) {
     cluster.program = build;
     cluster.serve(id, &format!("--cluster {} {options}", member_list(ALL)));
-    becomes_ready(id)
 }
 
-fn becomes_ready(id: u8) -> bool {
-    wait_for(&format!("server {id} to be ready or to withdraw"), || match http_get(id, "/readyz") {
-        page if page.contains("200 OK") => Some(true),
-        page if page.contains("withdrawn") => Some(false),
-        _ => None,
-    })
-}
-
-/// Stops these servers in turn, and starts them with `build`. Each must become ready.
-#[track_caller]
+/// Stops these servers in turn, unless they have exited, and starts them with `build`. Each must
+/// become ready.
 fn roll_out(cluster: &mut Cluster, ids: &[u8], build: Program, options: &str) {
     for &id in ids {
-        cluster.stop(id);
-        assert!(start(cluster, id, build, options), "server {id} has withdrawn");
+        stop_if_running(cluster, id);
+        start(cluster, id, build, options);
+        wait_until_ready(id);
         sleep(SETTLING_TIME / 4);
     }
 }
 
+fn stop_if_running(cluster: &mut Cluster, id: u8) {
+    if cluster.servers.contains_key(&id) {
+        cluster.stop(id);
+    }
+}
+
+/// Checks that `build` exits with the alarm, and with a code after which systemd does not retry.
 #[track_caller]
 fn assert_refused(cluster: &mut Cluster, id: u8, build: Program, options: &str) {
-    allow_withdrawals();
-    cluster.stop(id);
-    assert!(!start(cluster, id, build, options), "server {id} is ready");
+    stop_if_running(cluster, id);
+    start(cluster, id, build, options);
+    let exit = cluster.wait_for_exit(id);
+    assert_failed(&exit, EXIT_MISCONFIGURED, "differ from those of the previous build");
+    assert!(!exit.text.contains("requests:"), "any request may be the cause: {}", exit.text);
 }
 
 /// Restarts the leader until server `id` leads, so that clients see its state.
@@ -169,9 +169,7 @@ fn an_edit_halts_at_the_first_server_which_goes_back_with_its_whole_past() {
 
         let builds = [EDITED, program::<Grown<Edited>>, program::<Grown<VersionedAndEdited>>];
         for (id, build) in ALL.iter().copied().zip(builds) {
-            capture_warnings("differ");
             assert_refused(cluster, id, build, "");
-            assert_warned("(requests: Fail, Write) differ from those of the previous build");
 
             sleep(SETTLING_TIME / 4);
             roll_out(cluster, &[id], FIRST, "");
@@ -197,13 +195,15 @@ fn a_snapshot_that_is_due_in_the_replay_does_not_destroy_the_way_back() {
 }
 
 #[test]
-fn a_rebuilt_server_may_get_the_leaders_snapshot_before_it_reaches_its_checkpoint() {
+fn a_new_build_must_reach_its_checkpoint_although_the_leader_has_a_later_snapshot() {
     simulate(FIRST, |cluster| {
         cluster.start_with(ALL, TINY_LOG);
         call(Request::Write, 5);
         cluster.stop(1);
         call(Request::Write, 200);
-        assert!(start(cluster, 1, REWORDED, ""));
+
+        assert_refused(cluster, 1, EDITED, "");
+        roll_out(cluster, &[1], REWORDED, "");
 
         // Its next checkpoint counts again.
         call(Request::Write, 1);
@@ -211,46 +211,35 @@ fn a_rebuilt_server_may_get_the_leaders_snapshot_before_it_reaches_its_checkpoin
     });
 }
 
+/// The entries that its start has replayed must not be executed again when Raft delivers them.
 #[test]
-fn a_refusal_survives_stops_and_crashes() {
+fn a_new_build_executes_each_entry_once_and_then_takes_snapshots() {
     simulate(FIRST, |cluster| {
         cluster.start(ALL);
+        call(Request::Write, 200);
+        roll_out(cluster, &[1], REWORDED, TINY_LOG);
         call(Request::Write, 1);
+        let_lead(cluster, 1, REWORDED);
+        assert_eq!(history(), [1; 201]);
 
-        assert_refused(cluster, 1, EDITED, "");
-        assert_refused(cluster, 1, EDITED, "");
-        cluster.kill(1);
-        assert!(!start(cluster, 1, EDITED, ""));
-        roll_out(cluster, &[1], REWORDED, "");
+        // The log has no write any more that could reveal an edit.
+        cluster.stop(1);
+        roll_out(cluster, &[1], EDITED, "");
     });
 }
 
 #[test]
-fn clients_learn_that_all_servers_have_withdrawn_until_one_goes_back() {
+fn a_refusal_survives_restarts_and_crashes_of_the_previous_build() {
     simulate(FIRST, |cluster| {
-        allow_withdrawals();
         cluster.start(ALL);
         call(Request::Write, 1);
-        let client = connect();
-        assert_eq!(client.query_within(CALL_TIMEOUT, ()), Ok(Some(vec![1])));
 
-        for &id in ALL {
-            cluster.stop(id);
-        }
-        cluster.program = EDITED;
-        cluster.serve_all(ALL, &format!("--cluster {}", member_list(ALL)));
-        assert!(ALL.iter().all(|id| !becomes_ready(*id)));
-
-        capture_warnings("a clerk has had no answer");
-        assert_eq!(client.query_within(CALL_TIMEOUT, ()), Err(CallError::TimedOut));
-        assert_warned("S0 cannot reply, because it has withdrawn");
-        let exit = cluster.try_run("call", ALL, r#"--seconds 1 "Write""#);
-        for id in ALL {
-            assert_failed(&exit, EXIT_FAILED, &format!("server {id}: it has withdrawn"));
-        }
-
+        assert_refused(cluster, 1, EDITED, "");
+        assert_refused(cluster, 1, EDITED, "");
         roll_out(cluster, &[1], FIRST, "");
-        assert_eq!(client.query_within(CALL_TIMEOUT, ()), Ok(Some(vec![1])));
+        cluster.kill(1);
+        assert_refused(cluster, 1, EDITED, "");
+        roll_out(cluster, &[1], REWORDED, "");
     });
 }
 
@@ -268,8 +257,29 @@ fn an_edited_request_that_comes_late_halts_the_second_server_and_costs_the_first
         roll_out(cluster, &[second], FIRST, "");
         assert_refused(cluster, first, FIRST, "");
 
+        cluster.directories.remove(&first);
+        roll_out(cluster, &[first], FIRST, "");
+        let_lead(cluster, first, FIRST);
+        assert_eq!(history(), [1]);
+    });
+}
+
+/// After a snapshot, the previous build has nothing to replay, and cannot notice the edit.
+#[test]
+fn going_back_with_a_new_disk_repairs_a_server_that_has_an_edit_in_its_snapshot() {
+    simulate(FIRST, |cluster| {
+        cluster.start(ALL);
+        call(Request::Note, 1);
+        let first = next_server(cluster.leader());
+        let second = next_server(first);
+        roll_out(cluster, &[first], EDITED, "");
+        call(Request::Write, 1);
+        assert_refused(cluster, second, EDITED, "");
+        roll_out(cluster, &[second], FIRST, "");
+        cluster.run("snapshot", ALL, "");
+
         cluster.lose_disk(first);
-        assert!(start(cluster, first, FIRST, ""));
+        roll_out(cluster, &[first], FIRST, "");
         let_lead(cluster, first, FIRST);
         assert_eq!(history(), [1]);
     });
@@ -345,7 +355,9 @@ fn get_past_stored_notes(cluster: &mut Cluster, refused: Program) {
     assert_eq!(notes, Ok(Err("E1 E1 E1".to_owned())));
     sleep(SETTLING_TIME);
     client.stop();
-    assert!(ALL.iter().all(|id| becomes_ready(*id)));
+    for &id in ALL {
+        wait_until_ready(id);
+    }
 }
 
 #[test]
@@ -386,32 +398,12 @@ fn restore_refuses_an_edited_build_unless_it_gets_the_option() {
             history
         };
         for edited in [EDITED, with_after_restore::<Journal<Edited>>] {
-            let refusal = "(requests: Write) differ from those of the previous build";
+            let refusal = "differ from those of the previous build";
             assert_failed(&restore(cluster, edited, ""), EXIT_FAILED, refusal);
             assert_eq!(restored_history(cluster, edited, DESPITE_DIFFERENCES), "[2,2]\n");
         }
         for reworded in [REWORDED, with_after_restore::<Journal<Reworded>>] {
             assert_eq!(restored_history(cluster, reworded, ""), "[1,1]\n");
         }
-    });
-}
-
-#[test]
-fn a_withdrawn_server_says_when_the_leaders_snapshot_replaces_its_state() {
-    simulate(FIRST, |cluster| {
-        cluster.start_with(ALL, TINY_LOG);
-        call(Request::Write, 1);
-        let withdrawn = next_server(cluster.leader());
-        capture_warnings("has replaced this server's state");
-        assert_refused(cluster, withdrawn, EDITED, TINY_LOG);
-        call(Request::Write, 1);
-        assert_no_warning();
-
-        cluster.servers[&withdrawn].node.pause().unwrap();
-        sleep(CALL_TIMEOUT); // the leader gives up the entries that were on their way
-        call(Request::Write, 200);
-        cluster.servers[&withdrawn].node.resume().unwrap();
-        sleep(3 * SETTLING_TIME);
-        assert_warned("don't choose it as the server whose state you keep");
     });
 }

@@ -143,8 +143,8 @@ macro_rules! journal {
 
             const VERSION: u32 = B::VERSION;
 
-            fn upgraded(&mut self, version: u32) {
-                self.version = version;
+            fn upgraded(&mut self, versions: std::ops::RangeInclusive<u32>) {
+                self.version = *versions.end();
                 self.notes.fill(CODE.to_owned());
             }
 

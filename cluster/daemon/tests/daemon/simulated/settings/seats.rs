@@ -40,7 +40,7 @@ macro_rules! build {
                     self.sold
                 }
 
-                fn upgraded(&mut self, _: u32) {
+                fn upgraded(&mut self, _: std::ops::RangeInclusive<u32>) {
                     self.upgrades += 1;
                 }
             }

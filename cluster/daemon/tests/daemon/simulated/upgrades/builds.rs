@@ -13,6 +13,8 @@
 #[allow(dead_code, reason = "only the attribute is used, and not the wrapper")]
 mod labgob_json;
 
+use std::ops::RangeInclusive;
+
 use rsm::StateMachine;
 use rsm::exactly_once::Service;
 use rsm::queries::Queries;
@@ -230,8 +232,10 @@ pub mod with_fee {
 
         const VERSION: u32 = 1;
 
-        fn upgraded(&mut self, version: u32) {
-            self.has_fee = version >= 1;
+        fn upgraded(&mut self, versions: RangeInclusive<u32>) {
+            if versions.contains(&1) {
+                self.has_fee = true;
+            }
         }
 
         fn do_op(&mut self, request: Request) -> Receipt {
@@ -276,9 +280,13 @@ pub mod with_higher_fee {
 
         const VERSION: u32 = 2;
 
-        fn upgraded(&mut self, version: u32) {
-            self.has_fee = version >= 1;
-            self.has_higher_fee = version >= 2;
+        fn upgraded(&mut self, versions: RangeInclusive<u32>) {
+            if versions.contains(&1) {
+                self.has_fee = true;
+            }
+            if versions.contains(&2) {
+                self.has_higher_fee = true;
+            }
         }
 
         fn do_op(&mut self, request: Request) -> Receipt {
@@ -317,8 +325,10 @@ pub mod tidied {
 
         const VERSION: u32 = 1;
 
-        fn upgraded(&mut self, version: u32) {
-            self.has_fee = version >= 1;
+        fn upgraded(&mut self, versions: RangeInclusive<u32>) {
+            if versions.contains(&1) {
+                self.has_fee = true;
+            }
         }
 
         fn do_op(&mut self, request: Request) -> Receipt {
@@ -328,6 +338,48 @@ pub mod tidied {
     }
 
     impl Service for Account {
+        const NAME: &'static str = NAME;
+    }
+}
+
+/// Version 1 moves the balance to a wider field. Later versions change nothing more.
+pub mod widened {
+    use super::*;
+
+    #[derive(Default, Serialize, Deserialize)]
+    pub struct Account<const VERSION: u32> {
+        balance: u64,
+        #[serde(default)]
+        wide_balance: Option<u128>,
+    }
+
+    impl<const VERSION: u32> StateMachine for Account<VERSION> {
+        type Request = Request;
+        type Reply = Receipt;
+
+        const VERSION: u32 = VERSION;
+
+        /// A second copy would undo every request since the first.
+        fn upgraded(&mut self, versions: RangeInclusive<u32>) {
+            if versions.contains(&1) {
+                self.wide_balance = Some(self.balance.into());
+            }
+        }
+
+        fn do_op(&mut self, request: Request) -> Receipt {
+            let Some(wide_balance) = &mut self.wide_balance else {
+                return request.execute(&mut self.balance, 0);
+            };
+
+            // The fee shows that the step was taken.
+            let mut balance = u64::try_from(*wide_balance).unwrap();
+            let receipt = request.execute(&mut balance, 1);
+            *wide_balance = balance.into();
+            receipt
+        }
+    }
+
+    impl<const VERSION: u32> Service for Account<VERSION> {
         const NAME: &'static str = NAME;
     }
 }
