@@ -16,6 +16,7 @@ use workspace::Workspace;
 
 const TUTORIAL: &str = include_str!("../../../../docs/services/tutorial.md");
 const CLIENTS_PAGE: &str = include_str!("../../../../docs/services/clients.md");
+const DETERMINISM_PAGE: &str = include_str!("../../../../docs/services/determinism.md");
 const UPGRADE_PAGE: &str = include_str!("../../../../docs/services/upgrade.md");
 
 /// The exit codes of `lab` and of a service's program.
@@ -91,7 +92,28 @@ fn the_guide_leads_to_three_running_servers() {
     // A malformed request is a usage error.
     run_expecting(ERROR, Command::new(&program).args(["call", "--cluster", &members, "Take"]));
 
+    follow_determinism_page(&workspace, &cluster);
     follow_upgrade_page(&workspace, &cluster);
+}
+
+/// Edits a request of the tutorial's running service, which server 1 must refuse, and undoes that.
+fn follow_determinism_page(workspace: &Workspace, cluster: &Cluster) {
+    let path = workspace.folder.join("services/stock/src/machine.rs");
+    let original = fs::read_to_string(&path).unwrap();
+
+    follow_calls(cluster, DETERMINISM_PAGE);
+    workspace.apply_diffs(DETERMINISM_PAGE);
+    workspace.build("stock");
+    let refusal = cluster.refusal_at_restart(1);
+
+    let (_, output) = DETERMINISM_PAGE.split_once("target/1.log\n").unwrap();
+    for shown in output.lines().next().unwrap().split("[…]") {
+        assert!(refusal.contains(shown), "the page shows {shown:?}: {refusal}");
+    }
+
+    fs::write(&path, original).unwrap();
+    workspace.build("stock");
+    cluster.restart_each();
 }
 
 /// Changes the behaviour of the tutorial's running service, and then removes the old one.
@@ -163,7 +185,9 @@ fn a_service_that_has_changed_its_behaviour_passes_its_tests() {
     let path = workspace.folder.join("services/fees/src/machine.rs");
     let mut machine = fs::read_to_string(&path).unwrap();
     let activation = "const VERSION: u32 = 1;
-        fn upgraded(&mut self, version: u32) { self.has_fee = version >= 1; }";
+        fn upgraded(&mut self, versions: std::ops::RangeInclusive<u32>) {
+            if versions.contains(&1) { self.has_fee = true; }
+        }";
     for (line, addition) in [
         ("counts: BTreeMap<String, u64>,", "#[serde(default)] has_fee: bool,"),
         ("type Reply = Reply;", activation),

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rig::Servers;
 
-use super::run_ok;
+use super::{ERROR, PASS, run_ok};
 
 /// How long a real server may take to start on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -42,6 +42,17 @@ impl Cluster {
             let line = self.servers.process(id).line_with("", TIMEOUT).unwrap_or_default();
             assert!(line.starts_with(&format!("server {id} listens at ")), "{line}");
         }
+    }
+
+    /// Stops a server cleanly, and starts the present program, which must refuse to run. Returns the
+    /// last line of its log.
+    pub(super) fn refusal_at_restart(&self, id: usize) -> String {
+        self.servers.signal(id, "TERM");
+        assert_eq!(self.servers.exit_code(id), Some(PASS));
+
+        spawn_server(&self.program, &self.servers, id);
+        assert_eq!(self.servers.exit_code(id), Some(ERROR));
+        self.servers.log(id).lines().last().unwrap_or_default().to_owned()
     }
 
     /// The value of the option `--cluster`.

@@ -77,8 +77,8 @@ impl Workspace {
         }
     }
 
-    /// Builds the server and the tests of a service. Runs the tests, and returns their output.
-    pub(super) fn run_tests(&self, service: &str) -> String {
+    /// Builds the server and the tests of a service, and returns the program of the tests.
+    pub(super) fn build(&self, service: &str) -> PathBuf {
         let mut build = self.cargo("test", service);
         build.args(["--no-run", "--message-format=json"]);
         if is_workspace_build() {
@@ -90,7 +90,12 @@ impl Workspace {
 
         let source = format!("services/{service}/tests/lab/main.rs");
         let executable = messages.lines().find_map(|line| executable_built_from(line, &source));
-        let mut tests = Command::new(executable.expect("the service has tests"));
+        executable.expect("the service has tests").into()
+    }
+
+    /// Builds the server and the tests of a service. Runs the tests, and returns their output.
+    pub(super) fn run_tests(&self, service: &str) -> String {
+        let mut tests = Command::new(self.build(service));
         run_ok(tests.current_dir(&self.folder).arg("--nocapture").env_remove("LAB_SEEDS"))
     }
 
