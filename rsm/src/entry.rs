@@ -13,8 +13,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::StateMachine;
-use crate::agreement::Agreement;
-use crate::upgrade::{Announcement, Format};
+use crate::extensions::agreement::Agreement;
+use crate::extensions::upgrade::{Announcement, Format};
 
 /// The command of a no-op. A request begins with a fingerprint, a length and a random id, so it
 /// never looks like this.
@@ -23,9 +23,9 @@ pub(crate) const NO_OP: &[u8] = b"\0rsm: no operation\x01";
 /// A command of the log. Its content stays encoded, because a search of the log needs little of it.
 #[derive(Clone, Copy)]
 pub(crate) enum Entry<'a> {
-    /// An [`Operation`], which a [receipt](crate::agreement) may follow.
+    /// An [`Operation`], which a [receipt](crate::extensions::agreement) may follow.
     Request(&'a [u8]),
-    /// A [no-op](crate::no_op), with the bytes that follow [`NO_OP`], such as a receipt.
+    /// A [no-op](crate::extensions::no_op), with the bytes that follow [`NO_OP`], such as a receipt.
     NoOp(&'a [u8]),
     /// An [`Announcement`], which activates a new release of the service in a rolling upgrade.
     Announcement(&'a [u8]),

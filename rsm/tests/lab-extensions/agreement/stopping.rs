@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use labrt::{random_range, sleep};
-use rsm::exactly_once::{Checks, Server};
+use rsm::exactly_once::Server;
+use rsm::internal::Checks;
 
 use super::builds::{Build as _, New, Old, Style};
 use super::group::{Group, LARGE_LOG, SETTLING_TIME, add};

@@ -18,9 +18,8 @@ use std::time::Duration;
 use labrpc::{LinkFaults, NEVER};
 use labrt::future::block_on;
 use labrt::{Node, random_range, sim, sleep};
-use rsm::exactly_once::{
-    CallError, Clerk, MAX_ASYNC_QUERIES, MAX_ASYNC_WAITS, MAX_QUEUED_CALLS, Turns,
-};
+use rsm::exactly_once::{CallError, Clerk, MAX_ASYNC_QUERIES, MAX_ASYNC_WAITS, MAX_QUEUED_CALLS};
+use rsm::internal::Turns;
 use tester::{assert_eq, lab_test};
 
 use crate::executor::Executor;

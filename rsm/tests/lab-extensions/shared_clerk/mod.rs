@@ -19,7 +19,8 @@ use std::time::Duration;
 use labrt::future::block_on;
 use labrt::{JoinHandle, Mutex, Node, sleep};
 use rsm::Snapshot as _;
-use rsm::exactly_once::{Call, CallError, Clerk, Server};
+use rsm::exactly_once::{CallError, Clerk, Server};
+use rsm::internal::Call;
 use tester::{TestOptions, assert_eq, lab_test};
 
 use fixture::{

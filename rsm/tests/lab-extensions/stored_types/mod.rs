@@ -19,9 +19,8 @@ use std::time::Duration;
 
 use labgob_json::Json;
 use labrt::{Persister, sim};
-use rsm::exactly_once::{
-    Answer, CallError, Clerk, ExactlyOnce, Numbered, Open, Service, allow_skipped_snapshots,
-};
+use rsm::exactly_once::{CallError, Clerk, ExactlyOnce, Numbered, Service};
+use rsm::internal::{Answer, Open, allow_skipped_snapshots};
 use rsm::sessions::{Client, Stamp};
 use rsm::{Error, Options, RestoreError, Rsm, Snapshot, StateMachine, SubmitError};
 use serde::de::DeserializeOwned;
@@ -380,7 +379,7 @@ fn json_stores_a_type_that_is_refused_without_it() {
     });
 }
 
-/// The way out that the top of rsm/src/stored/mod.rs describes: a machine with a `Snapshot` of its
+/// The way out that the top of rsm/src/extensions/stored/mod.rs describes: a machine with a `Snapshot` of its
 /// own.
 #[test]
 fn a_hand_written_snapshot_repairs_an_existing_group() {

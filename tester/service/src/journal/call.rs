@@ -16,7 +16,7 @@
 use std::fmt;
 
 use rsm::exactly_once::CallError;
-use rsm::exactly_once::witness::{Question, Value};
+use rsm::internal::witness::{Question, Value};
 use rsm::sessions::RequestId;
 use tester::ServerName;
 

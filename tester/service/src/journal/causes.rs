@@ -19,7 +19,7 @@ use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use rsm::exactly_once::witness::{Question, Value};
+use rsm::internal::witness::{Question, Value};
 
 use super::Machines;
 use super::call::{Call, Effect, GroupId, Seconds, abridged};

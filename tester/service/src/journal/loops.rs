@@ -145,7 +145,7 @@ fn is_in_window(call: &Call, end: Seconds) -> bool {
 #[cfg(test)]
 mod tests {
     use rsm::exactly_once::CallError;
-    use rsm::exactly_once::witness::{Question, Value};
+    use rsm::internal::witness::{Question, Value};
 
     use super::*;
     use crate::journal::call::Caller;

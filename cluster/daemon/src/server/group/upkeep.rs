@@ -10,7 +10,7 @@ use anyhow::anyhow;
 use raft::consensus::Member;
 use raft::membership::Change;
 use raft::{Index, Raft, ServerId};
-use rsm::exactly_once::Checkpoint;
+use rsm::internal::Checkpoint;
 
 use super::{Group, Peer};
 use crate::identity::{Identity, Unfit};

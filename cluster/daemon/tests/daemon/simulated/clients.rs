@@ -7,7 +7,8 @@ use std::assert_matches;
 use std::time::Duration;
 
 use daemon::Client;
-use rsm::exactly_once::{Answer, Call, CallError, Clerk, Open};
+use rsm::exactly_once::{CallError, Clerk};
+use rsm::internal::{Answer, Call, Open};
 
 use super::fixture::{
     ALL, Cluster, EXIT_FAILED, PLAIN, PlainSum, RESTORE_BONUS, SERVER_PORT, TEST_HOST, TimedSum,

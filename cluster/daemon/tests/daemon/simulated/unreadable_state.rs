@@ -4,8 +4,8 @@
 //! more to a copy of each server's data.
 
 use daemon::App;
+use rsm::StateMachine;
 use rsm::exactly_once::Service;
-use rsm::{StateMachine, exactly_once};
 use serde::{Deserialize, Serialize};
 
 use super::fixture::{Program, TINY_LOG, arguments, assert_sums, simulate};
@@ -61,7 +61,7 @@ fn a_large_unreadable_state_does_not_replace_the_log() {
     const LARGE_STATE_BYTES: u64 = 17 << 20;
     let program: Program = |line, process| App::plain(STEPPER).run(arguments(line), process);
     simulate(program, |cluster| {
-        exactly_once::allow_skipped_snapshots();
+        rsm::internal::allow_skipped_snapshots();
         cluster.start_with(&[1], TINY_LOG);
         cluster.add(&[1], LARGE_STATE_BYTES);
         for _ in 0..5 {

@@ -39,7 +39,8 @@ fn connect() -> Client<Journal<First>> {
 fn call(request: Request, count: usize) {
     let client = connect();
     for _ in 0..count {
-        client.call_within(CALL_TIMEOUT, request.clone()).unwrap().unwrap();
+        let reply = client.call_within(CALL_TIMEOUT, request.clone()).unwrap();
+        assert_eq!(reply.is_err(), matches!(request, Request::Fail));
     }
     sleep(SETTLING_TIME);
 }
@@ -218,12 +219,11 @@ fn a_new_build_executes_each_entry_once_and_then_takes_snapshots() {
         cluster.start(ALL);
         call(Request::Write, 200);
         roll_out(cluster, &[1], REWORDED, TINY_LOG);
-        call(Request::Write, 1);
+        call(Request::Fail, 1);
         let_lead(cluster, 1, REWORDED);
-        assert_eq!(history(), [1; 201]);
+        assert_eq!(history(), [1; 200]);
 
         // The log has no write any more that could reveal an edit.
-        cluster.stop(1);
         roll_out(cluster, &[1], EDITED, "");
     });
 }
