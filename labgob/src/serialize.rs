@@ -9,7 +9,7 @@ use serde::ser::{self, Serialize, Serializer};
 use crate::bytes::Sink;
 use crate::depth;
 use crate::error::{Cause, Failure, Result};
-use crate::names::Name;
+use crate::schema::names::Name;
 
 const UNKNOWN_LENGTH: &str =
     "it contains a sequence or map of unknown length, as serde's `flatten` produces";

@@ -20,9 +20,9 @@ use serde::de::{Deserializer, Visitor};
 use crate::bytes::Source;
 use crate::depth;
 use crate::error::{Cause, Failure, Result};
-use crate::evolution::{Definition, FieldCounts, VersionState};
-use crate::names::{Name, Names};
-use crate::trace::NOT_SELF_DESCRIBING;
+use crate::schema::evolution::{Definition, FieldCounts, VersionState};
+use crate::schema::names::{Name, Names};
+use crate::schema::trace::NOT_SELF_DESCRIBING;
 use compound::{Collection, Enum, FixedParts};
 
 /// Decodes one value's body.

@@ -13,7 +13,7 @@ use serde::de::{
 use serde::ser::{SerializeTuple as _, Serializer};
 use serde::{Deserialize, Serialize};
 
-use crate::names::{Name, Names};
+use crate::schema::names::{Name, Names};
 
 /// The names of a program's containers, by index.
 pub(super) const CONTAINER_NAMES: [Name; 4] = ["A", "B", "C", "D"];

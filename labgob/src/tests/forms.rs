@@ -26,7 +26,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_bytes::ByteBuf;
 use serde_json::{Value, json};
 
-use crate::type_cache::forget_type;
+use crate::schema::type_cache::forget_type;
 
 /// The levels are numbered from the outside, starting at 0.
 const LEAF_LEVEL: usize = 3;

@@ -10,7 +10,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 
 use super::dynamic::{CONTAINER_NAMES, Container, Type, Value};
-use crate::names::Names;
+use crate::schema::names::Names;
 
 /// Beyond this depth, options and collections are empty, so that a recursive value ends.
 const VALUE_DEPTH_MAX: usize = 8;

@@ -1,0 +1,241 @@
+//! Writes values for older builds of a program.
+//!
+//! `Serialize` can write only the current version of a type. So [`encode_as`] encodes the value as
+//! usual, and then *downgrades* the bytes: it reads them back to find the fields that the older
+//! version lacks, and removes those. A variant that the older version lacks is an error, unless it
+//! is inside a removed field.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::Version;
+use super::newer_parts::{FieldId, Removal};
+use super::reading::{ReadValue, find_newer_parts, read_and_drop};
+use crate::bytes::LengthPrefix;
+use crate::error::{Cause, Failure};
+use crate::schema::round_trip::{Recode, recode};
+use crate::schema::trace::witness;
+use crate::schema::type_info::TypeInfo;
+use crate::{Decoder, Error, Fingerprint, NO_LIMIT, encode_with_limit};
+
+/// What [`encode_as`] does with a new field whose value is not its default.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NewFields {
+    /// Omits the field, so its value is lost.
+    Drop,
+    /// Returns [`Error::New`].
+    Refuse,
+}
+
+/// Like [`encode_with_limit`], but writes an older definition of the type, for readers that run an
+/// older build. `definition` is the fingerprint of that definition, or of the current one.
+///
+/// ```
+/// use labgob::NewFields;
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Serialize, Deserialize)]
+/// enum Request { Get, Put(u64) }
+///
+/// # let first = { #[derive(Serialize, Deserialize)] enum Request { Get } labgob::encode(&Request::Get)? };
+/// // `first` was encoded when a request was always `Get`.
+/// let definition = labgob::Fingerprint::of_value(&first).unwrap();
+/// let encode = |request| {
+///     labgob::encode_as(&request, definition, NewFields::Refuse, labgob::LIMIT)
+/// };
+/// assert_eq!(encode(Request::Get)?, first);
+/// std::assert_matches!(encode(Request::Put(1)), Err(labgob::Error::New { .. }));
+/// # Ok::<(), labgob::Error>(())
+/// ```
+///
+/// # Errors
+/// [`Error::New`] if the value uses a variant that the older definition lacks, or a new field that
+/// `NewFields::Refuse` protects. [`Error::WrongType`] if `definition` does not belong to this type.
+/// [`Error::Refused`] if the type's own `Deserialize` rejects the value. Otherwise the same as for
+/// [`encode_with_limit`].
+pub fn encode_as<T: Serialize + DeserializeOwned + 'static>(
+    value: &T,
+    definition: Fingerprint,
+    new_fields: NewFields,
+    limit: usize,
+) -> Result<Vec<u8>, Error> {
+    let encoded = encode_with_limit(value, limit)?;
+    let downgrader = Downgrader {
+        type_info: TypeInfo::of::<T>(),
+        read_value: &mut read_and_drop::<T>,
+        recode: recode::<T>,
+    };
+    downgrader.convert(encoded, definition, new_fields, limit)
+}
+
+/// Like [`encode_as`] with [`NewFields::Drop`], for a value that is already `encoded`, with any
+/// definition of `T` that this build can read.
+///
+/// # Errors
+/// Those of [`encode_as`], and those of decoding the value.
+pub fn convert<T: Serialize + DeserializeOwned + 'static>(
+    encoded: &[u8],
+    definition: Fingerprint,
+) -> Result<Vec<u8>, Error> {
+    let type_info = TypeInfo::of::<T>();
+    let mut current = Cow::Borrowed(encoded);
+    if Fingerprint::of_value(encoded) != Some(type_info.fingerprint) {
+        current = recode::<T>(encoded.to_vec(), NO_LIMIT)?.into();
+    }
+    Ok(downgrade_frame(type_info, &mut read_and_drop::<T>, &current, definition)?.bytes)
+}
+
+/// Converts encoded values of one type to its older versions. It holds functions instead of a type
+/// parameter, so that it is compiled only once.
+struct Downgrader<'a> {
+    type_info: &'static TypeInfo,
+    read_value: &'a mut ReadValue<'a>,
+    /// Decodes a value of any version, and encodes it with the current one.
+    recode: Recode,
+}
+
+/// The fields that a downgrade has removed, each with the distinct encoded values that it had.
+type RemovedFields = BTreeSet<(FieldId, Vec<u8>)>;
+
+/// Bytes that were converted to an older version, and what they have lost.
+pub(super) struct Downgraded {
+    pub(super) bytes: Vec<u8>,
+    removed: RemovedFields,
+}
+
+impl Downgrader<'_> {
+    /// Converts `encoded` from the current version to the one with the fingerprint `target`.
+    fn convert(
+        mut self,
+        encoded: Vec<u8>,
+        target: Fingerprint,
+        new_fields: NewFields,
+        limit: usize,
+    ) -> Result<Vec<u8>, Error> {
+        if target == self.type_info.fingerprint {
+            return Ok(encoded);
+        }
+        let Downgraded { bytes, removed } = self.downgrade_frame(&encoded, target)?;
+
+        if new_fields == NewFields::Refuse && !removed.is_empty() {
+            self.check_only_defaults_removed(&removed, &encoded, target, limit)?;
+        }
+        Ok(bytes)
+    }
+
+    /// Fails unless all the fields that were `removed` from `encoded` had their default values.
+    fn check_only_defaults_removed(
+        &mut self,
+        removed: &RemovedFields,
+        encoded: &[u8],
+        target: Fingerprint,
+        limit: usize,
+    ) -> Result<(), Error> {
+        // Only the removed fields are compared, because a `HashMap` elsewhere may have changed its
+        // order.
+        let with_defaults = self.reset_new_fields(encoded, target, limit)?;
+        let defaults = self.downgrade_frame(&with_defaults, target)?.removed;
+        match removed.symmetric_difference(&defaults).next() {
+            Some((field, _)) => Err(field.error()),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns `encoded` with defaults in the fields that the version `target` lacks. serde reveals
+    /// the defaults only when it decodes a value without these fields.
+    fn reset_new_fields(
+        &mut self,
+        encoded: &[u8],
+        target: Fingerprint,
+        limit: usize,
+    ) -> Result<Vec<u8>, Error> {
+        // A fingerprint from release 0.1.4 or earlier may leave out some structs, and so allow
+        // several readings.
+        let unambiguous_target = self.type_info.full_fingerprint(target);
+        let Downgraded { bytes, .. } = self.downgrade_frame(encoded, unambiguous_target)?;
+        (self.recode)(bytes, limit)
+    }
+
+    fn downgrade_frame(
+        &mut self,
+        encoded: &[u8],
+        target: Fingerprint,
+    ) -> Result<Downgraded, Error> {
+        downgrade_frame(self.type_info, self.read_value, encoded, target)
+    }
+}
+
+/// Removes the fields that the version `target` lacks from `encoded`, which has the current
+/// version, and puts the fingerprint and the new length before the rest.
+pub(super) fn downgrade_frame(
+    type_info: &TypeInfo,
+    read_value: &mut ReadValue<'_>,
+    encoded: &[u8],
+    target: Fingerprint,
+) -> Result<Downgraded, Error> {
+    let Some(version) = type_info.find_version(target) else {
+        return Err(type_info.wrong_type_error(0, target));
+    };
+
+    let value = value_in(type_info, encoded)?;
+    let new_body = type_info.stack.run(|| downgrade_value(type_info, read_value, value, &version));
+    let new_body = new_body.map_err(convert_error)?;
+
+    let length = LengthPrefix::new(new_body.bytes.len());
+    let bytes = [&target.to_bytes(), length.as_bytes(), &new_body.bytes].concat();
+    Ok(Downgraded { bytes, removed: new_body.removed })
+}
+
+/// Returns the body of `encoded`, which has the current version. If that begins with a hash of the
+/// value's structure (a witness), the hash is left out.
+pub(super) fn value_in<'e>(type_info: &TypeInfo, encoded: &'e [u8]) -> Result<&'e [u8], Error> {
+    let body = &encoded[Decoder::with_limit(encoded, NO_LIMIT).body_range()?];
+    if type_info.has_witness() { witness::strip(body).map_err(convert_error) } else { Ok(body) }
+}
+
+/// Removes the fields that `version` lacks, and adds a witness if that version has one.
+fn downgrade_value(
+    type_info: &TypeInfo,
+    read_value: &mut ReadValue<'_>,
+    value: &[u8],
+    version: &Version,
+) -> Result<Downgraded, Failure> {
+    let removals = find_newer_parts(version, value, read_value)?.into_removals()?;
+    let Downgraded { mut bytes, removed } = remove_fields(value, removals);
+
+    if version.has_witness {
+        let witness = witness::compute(type_info.walk, version, &bytes);
+        bytes.splice(0..0, witness);
+    }
+    Ok(Downgraded { bytes, removed })
+}
+
+/// Copies `value` without the `removals`, which must be in order and must not overlap.
+fn remove_fields(value: &[u8], removals: Vec<Removal>) -> Downgraded {
+    let mut bytes = Vec::with_capacity(value.len());
+    let mut removed = BTreeSet::new();
+    let mut position = 0;
+    for Removal { field, range } in removals {
+        bytes.extend_from_slice(&value[position..range.start]);
+        position = range.end;
+        removed.insert((field, value[range].to_vec()));
+    }
+    bytes.extend_from_slice(&value[position..]);
+    Downgraded { bytes, removed }
+}
+
+/// Explains why a value that we have just encoded could not be read back with the older version.
+pub(super) fn convert_error(failure: Failure) -> Error {
+    match failure.into_cause() {
+        Cause::NewVariant { type_name, variant } => {
+            Error::New { name: type_name.to_owned(), part: format!("`{variant}`") }
+        }
+        cause => {
+            let what = format!("its Deserialize rejects it: {}", Failure::from(cause));
+            Error::Refused { what }
+        }
+    }
+}
