@@ -53,9 +53,9 @@ impl Fingerprint {
     ///
     /// They stopped at the first type that
     /// [checks its input](crate::stored_types#types-that-check-their-input), so their fingerprint
-    /// of `BTreeMap<Uuid, V>` does not cover `V`. They read only shallow fingerprints, so pass this
-    /// one to [`encode_as`](crate::encode_as) to write values for them. They cannot notice that `V`
-    /// has changed, so leave `V` alone while they are running or their data is still on a disk.
+    /// of `BTreeMap<Uuid, V>` does not cover `V`. Leave `V` alone while a log, a snapshot or a
+    /// backup that they wrote is still in use. To make such data for a test, pass this fingerprint
+    /// to [`encode_as`](crate::encode_as).
     ///
     /// A value with a shallow fingerprint is read with the current definition if that fits, so data
     /// whose types have not changed is always read correctly. If `V` has grown regardless, old

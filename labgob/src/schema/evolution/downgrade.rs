@@ -101,8 +101,8 @@ struct Downgrader<'a> {
 type RemovedFields = BTreeSet<(FieldId, Vec<u8>)>;
 
 /// Bytes that were converted to an older version, and what they have lost.
-pub(super) struct Downgraded {
-    pub(super) bytes: Vec<u8>,
+struct Downgraded {
+    bytes: Vec<u8>,
     removed: RemovedFields,
 }
 
@@ -118,45 +118,31 @@ impl Downgrader<'_> {
         if target == self.type_info.fingerprint {
             return Ok(encoded);
         }
-        let Downgraded { bytes, removed } = self.downgrade_frame(&encoded, target)?;
+        let downgraded = self.downgrade_frame(&encoded, target)?;
 
-        if new_fields == NewFields::Refuse && !removed.is_empty() {
-            self.check_only_defaults_removed(&removed, &encoded, target, limit)?;
+        if new_fields == NewFields::Refuse && !downgraded.removed.is_empty() {
+            self.check_only_defaults_removed(&downgraded, target, limit)?;
         }
-        Ok(bytes)
+        Ok(downgraded.bytes)
     }
 
-    /// Fails unless all the fields that were `removed` from `encoded` had their default values.
+    /// Fails unless all the fields that a downgrade has removed had their default values.
     fn check_only_defaults_removed(
         &mut self,
-        removed: &RemovedFields,
-        encoded: &[u8],
+        downgraded: &Downgraded,
         target: Fingerprint,
         limit: usize,
     ) -> Result<(), Error> {
+        // serde reveals the defaults only when it decodes a value without these fields.
+        let with_defaults = (self.recode)(downgraded.bytes.clone(), limit)?;
+        let defaults = self.downgrade_frame(&with_defaults, target)?.removed;
+
         // Only the removed fields are compared, because a `HashMap` elsewhere may have changed its
         // order.
-        let with_defaults = self.reset_new_fields(encoded, target, limit)?;
-        let defaults = self.downgrade_frame(&with_defaults, target)?.removed;
-        match removed.symmetric_difference(&defaults).next() {
+        match downgraded.removed.symmetric_difference(&defaults).next() {
             Some((field, _)) => Err(field.error()),
             None => Ok(()),
         }
-    }
-
-    /// Returns `encoded` with defaults in the fields that the version `target` lacks. serde reveals
-    /// the defaults only when it decodes a value without these fields.
-    fn reset_new_fields(
-        &mut self,
-        encoded: &[u8],
-        target: Fingerprint,
-        limit: usize,
-    ) -> Result<Vec<u8>, Error> {
-        // A fingerprint from release 0.1.4 or earlier may leave out some structs, and so allow
-        // several readings.
-        let unambiguous_target = self.type_info.full_fingerprint(target);
-        let Downgraded { bytes, .. } = self.downgrade_frame(encoded, unambiguous_target)?;
-        (self.recode)(bytes, limit)
     }
 
     fn downgrade_frame(
@@ -170,7 +156,7 @@ impl Downgrader<'_> {
 
 /// Removes the fields that the version `target` lacks from `encoded`, which has the current
 /// version, and puts the fingerprint and the new length before the rest.
-pub(super) fn downgrade_frame(
+fn downgrade_frame(
     type_info: &TypeInfo,
     read_value: &mut ReadValue<'_>,
     encoded: &[u8],
@@ -191,7 +177,7 @@ pub(super) fn downgrade_frame(
 
 /// Returns the body of `encoded`, which has the current version. If that begins with a hash of the
 /// value's structure (a witness), the hash is left out.
-pub(super) fn value_in<'e>(type_info: &TypeInfo, encoded: &'e [u8]) -> Result<&'e [u8], Error> {
+fn value_in<'e>(type_info: &TypeInfo, encoded: &'e [u8]) -> Result<&'e [u8], Error> {
     let body = &encoded[Decoder::with_limit(encoded, NO_LIMIT).body_range()?];
     if type_info.has_witness() { witness::strip(body).map_err(convert_error) } else { Ok(body) }
 }
@@ -228,7 +214,7 @@ fn remove_fields(value: &[u8], removals: Vec<Removal>) -> Downgraded {
 }
 
 /// Explains why a value that we have just encoded could not be read back with the older version.
-pub(super) fn convert_error(failure: Failure) -> Error {
+fn convert_error(failure: Failure) -> Error {
     match failure.into_cause() {
         Cause::NewVariant { type_name, variant } => {
             Error::New { name: type_name.to_owned(), part: format!("`{variant}`") }

@@ -7,7 +7,8 @@
 //! guesses come from a [`Description`] stored with the data, or from a [`search`].
 //!
 //! Once the version is known, [`reading`] decodes its values, and [`downgrade`] writes them.
-//! [`shallow`] handles the incomplete fingerprints of early releases. The labs need none of this.
+//! [`shallow`] reads the logs and snapshots that releases up to 0.1.4 stored with incomplete
+//! fingerprints.
 
 mod change;
 mod combinations;

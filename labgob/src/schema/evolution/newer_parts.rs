@@ -82,7 +82,7 @@ impl NewerParts {
 
     /// How many variants the enum `definition` must have to include the newer ones in the value. It
     /// is 0 if the value has none.
-    pub(super) fn variants_needed(&self, definition: Definition) -> usize {
+    fn variants_needed(&self, definition: Definition) -> usize {
         let last = self.new_variants.iter().rfind(|variant| variant.definition == definition);
         last.map_or(0, |variant| variant.index + 1)
     }

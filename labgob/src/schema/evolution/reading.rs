@@ -7,7 +7,7 @@
 //!   and serde fills in the defaults of the others.
 //! * To *downgrade* a current value for an older build, the reader passes on all fields, and
 //!   reports where the newer ones are, so that their bytes can be removed.
-//! * The fingerprints of releases up to 0.1.4 leave out some structs, so their values are decoded
+//! * In data that releases up to 0.1.4 stored, fingerprints leave out some structs, so it is read
 //!   by *trial*: the reader uses a guessed version, and logs the structs that it meets.
 
 use std::ops::Range;

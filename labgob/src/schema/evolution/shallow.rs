@@ -1,4 +1,4 @@
-//! Reads values whose fingerprint does not cover all their structs.
+//! Reads the logs and snapshots of early releases, whose fingerprints do not cover all structs.
 //!
 //! Releases up to 0.1.4 gave `BTreeMap<Uuid, T>` the same fingerprint for every `T`. We call such a
 //! fingerprint *shallow*, and the structs that it leaves out *uncovered*. A value with a shallow
