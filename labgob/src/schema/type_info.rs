@@ -4,6 +4,7 @@
 //! The most important fact is the *fingerprint*, a hash of the type's definition that precedes
 //! every encoded value.
 
+use std::collections::BTreeSet;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -11,7 +12,7 @@ use crate::Fingerprint;
 use crate::bytes::SINGLE_BYTE_END;
 use crate::depth::StackUse;
 use crate::error::Error;
-use crate::schema::evolution::Search;
+use crate::schema::evolution::{Definition, Search};
 use crate::schema::names::without_modules;
 use crate::schema::round_trip::{Coverage, Flaw};
 use crate::schema::trace::{ANY_KIND, TypeName, Walk, trace};
@@ -34,6 +35,8 @@ pub(crate) struct TypeInfo {
     pub(crate) name: String,
     /// Like `name`, but with the Rust type in place of a mere kind, such as `Vec<Entry>`.
     pub(crate) full_name: String,
+    /// The structs, enums and variants with named fields that the analysis has found in the type.
+    pub(crate) definitions: BTreeSet<Definition>,
     pub(crate) special_case: Option<SpecialCase>,
     pub(crate) stack: StackUse,
     /// The expected length of the next body, in bytes. It affects only how much memory is reserved.
@@ -129,6 +132,7 @@ pub(crate) fn analyse(walk: Walk, rust_name: &str) -> TypeInfo {
         fast_path_fingerprint,
         name,
         full_name,
+        definitions: traced.definitions.into_keys().collect(),
         special_case,
         stack: traced.stack,
         expected_length: AtomicUsize::new(0),

@@ -66,8 +66,10 @@ pub enum CallError {
     /// is unknown. The request was executed once or not at all, or may still be executed.
     #[error("the service rejects a retry, but an earlier copy may or may not take effect: {0}")]
     RetryRejected(String),
-    /// The request was executed, but its reply uses a variant that this client's build lacks, and
-    /// that the text names. Other calls are not affected.
+    /// The request was executed, but its reply uses something that this client's build lacks, and
+    /// that the text names. That is a new variant, or a new field that does not have its default,
+    /// in a struct that also occurs in requests: the client would drop the field if it wrote the
+    /// struct back. Other calls are not affected.
     #[error("the request was executed, but this client is too old for its reply: {0}")]
     NewerReply(String),
     /// The reply cannot be sent or read, for this reason: it is too large, or the servers have an
@@ -220,7 +222,7 @@ impl<M: Service> Clerk<M> {
     /// [`CallError::Rejected`] if the service cannot accept the request, or if
     /// [`MAX_QUEUED_CALLS`] calls are already waiting for their turn.
     /// [`CallError::RetryRejected`] if the service says so only after an unanswered attempt.
-    /// [`CallError::NewerReply`] if the reply uses a variant that this client's build lacks.
+    /// [`CallError::NewerReply`] if this client's build is too old for the reply.
     /// [`CallError::Unreadable`] if the reply cannot be sent or read for another reason.
     pub fn call(&self, request: M::Request) -> Result<M::Reply, CallError> {
         self.call_until(labrpc::NEVER, request)

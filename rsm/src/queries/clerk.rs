@@ -31,8 +31,8 @@ impl<M: Queries> Clerk<M> {
     ///
     /// # Errors
     /// [`CallError::Rejected`] if the servers offer no queries or do not know this one, or if it
-    /// panics. [`CallError::NewerReply`] if the answer is a variant that this client's build lacks,
-    /// and [`CallError::Unreadable`] if it cannot be sent or read for another reason.
+    /// panics. [`CallError::NewerReply`] if this client's build is too old for the answer, and
+    /// [`CallError::Unreadable`] if it cannot be sent or read for another reason.
     pub fn query(&self, query: M::Query) -> Result<Option<M::Answer>, CallError> {
         self.query_until(NEVER, query)
     }

@@ -11,10 +11,11 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::Version;
 use super::newer_parts::{FieldId, Removal};
 use super::reading::{ReadValue, find_newer_parts, read_and_drop};
+use super::{Definition, Version};
 use crate::bytes::LengthPrefix;
+use crate::deserialize::Reader;
 use crate::error::{Cause, Failure};
 use crate::schema::round_trip::{Recode, recode};
 use crate::schema::trace::witness;
@@ -63,36 +64,57 @@ pub fn encode_as<T: Serialize + DeserializeOwned + 'static>(
     limit: usize,
 ) -> Result<Vec<u8>, Error> {
     let encoded = encode_with_limit(value, limit)?;
-    let downgrader = Downgrader {
-        type_info: TypeInfo::of::<T>(),
-        read_value: &mut read_and_drop::<T>,
-        recode: recode::<T>,
-    };
-    downgrader.convert(encoded, definition, new_fields, limit)
+    if definition == Fingerprint::of::<T>() {
+        return Ok(encoded);
+    }
+    let is_protected = |_| new_fields == NewFields::Refuse;
+    Downgrader::of::<T>().convert(&encoded, definition, &is_protected, limit)
 }
 
-/// Like [`encode_as`] with [`NewFields::Drop`], for a value that is already `encoded`, with any
-/// definition of `T` that this build can read.
+/// Converts a reply that is already `encoded`, with any definition of `T` that this build can read,
+/// for a client that has an older `definition`.
+///
+/// The client may write a struct of the reply back, if that also occurs in one of the `requests`.
+/// Such a struct loses its new fields only while they have their defaults. Any other struct loses
+/// them whatever their values are.
 ///
 /// # Errors
 /// Those of [`encode_as`], and those of decoding the value.
 pub fn convert<T: Serialize + DeserializeOwned + 'static>(
     encoded: &[u8],
     definition: Fingerprint,
+    requests: &[RequestType],
 ) -> Result<Vec<u8>, Error> {
-    let type_info = TypeInfo::of::<T>();
     let mut current = Cow::Borrowed(encoded);
-    if Fingerprint::of_value(encoded) != Some(type_info.fingerprint) {
+    if Fingerprint::of_value(encoded) != Some(Fingerprint::of::<T>()) {
         current = recode::<T>(encoded.to_vec(), NO_LIMIT)?.into();
     }
-    Ok(downgrade_frame(type_info, &mut read_and_drop::<T>, &current, definition)?.bytes)
+    let is_protected = |owner| requests.iter().any(|request| request.may_contain(owner));
+    Downgrader::of::<T>().convert(&current, definition, &is_protected, NO_LIMIT)
+}
+
+/// A type in which a client can write values back. See [`convert`].
+#[derive(Clone, Copy, Debug)]
+pub struct RequestType(fn() -> &'static TypeInfo);
+
+impl RequestType {
+    /// Stands for `T`, which is not analysed until a conversion needs it.
+    pub fn of<T: DeserializeOwned + 'static>() -> RequestType {
+        RequestType(TypeInfo::of::<T>)
+    }
+
+    /// A type with parts that the analysis cannot reach may contain anything.
+    fn may_contain(self, definition: Definition) -> bool {
+        let type_info = self.0();
+        type_info.has_witness() || type_info.definitions.contains(&definition)
+    }
 }
 
 /// Converts encoded values of one type to its older versions. It holds functions instead of a type
 /// parameter, so that it is compiled only once.
-struct Downgrader<'a> {
+struct Downgrader {
     type_info: &'static TypeInfo,
-    read_value: &'a mut ReadValue<'a>,
+    read_value: fn(&mut Reader<'_>) -> Result<(), Failure>,
     /// Decodes a value of any version, and encodes it with the current one.
     recode: Recode,
 }
@@ -106,73 +128,58 @@ struct Downgraded {
     removed: RemovedFields,
 }
 
-impl Downgrader<'_> {
-    /// Converts `encoded` from the current version to the one with the fingerprint `target`.
-    fn convert(
-        mut self,
-        encoded: Vec<u8>,
-        target: Fingerprint,
-        new_fields: NewFields,
-        limit: usize,
-    ) -> Result<Vec<u8>, Error> {
-        if target == self.type_info.fingerprint {
-            return Ok(encoded);
+impl Downgrader {
+    fn of<T: Serialize + DeserializeOwned + 'static>() -> Downgrader {
+        Downgrader {
+            type_info: TypeInfo::of::<T>(),
+            read_value: read_and_drop::<T>,
+            recode: recode::<T>,
         }
-        let downgraded = self.downgrade_frame(&encoded, target)?;
-
-        if new_fields == NewFields::Refuse && !downgraded.removed.is_empty() {
-            self.check_only_defaults_removed(&downgraded, target, limit)?;
-        }
-        Ok(downgraded.bytes)
     }
 
-    /// Fails unless all the fields that a downgrade has removed had their default values.
-    fn check_only_defaults_removed(
-        &mut self,
-        downgraded: &Downgraded,
+    /// Converts `encoded` from the current version to the one with the fingerprint `target`. Fails
+    /// if a struct that `is_protected` would lose anything but the defaults of its new fields.
+    fn convert(
+        &self,
+        encoded: &[u8],
         target: Fingerprint,
+        is_protected: &dyn Fn(Definition) -> bool,
         limit: usize,
-    ) -> Result<(), Error> {
+    ) -> Result<Vec<u8>, Error> {
+        let Downgraded { bytes, removed } = self.downgrade_frame(encoded, target)?;
+        if !removed.iter().any(|(field, _)| is_protected(field.owner)) {
+            return Ok(bytes);
+        }
+
         // serde reveals the defaults only when it decodes a value without these fields.
-        let with_defaults = (self.recode)(downgraded.bytes.clone(), limit)?;
+        let with_defaults = (self.recode)(bytes.clone(), limit)?;
         let defaults = self.downgrade_frame(&with_defaults, target)?.removed;
 
         // Only the removed fields are compared, because a `HashMap` elsewhere may have changed its
         // order.
-        match downgraded.removed.symmetric_difference(&defaults).next() {
+        let mut differences = removed.symmetric_difference(&defaults);
+        match differences.find(|(field, _)| is_protected(field.owner)) {
             Some((field, _)) => Err(field.error()),
-            None => Ok(()),
+            None => Ok(bytes),
         }
     }
 
-    fn downgrade_frame(
-        &mut self,
-        encoded: &[u8],
-        target: Fingerprint,
-    ) -> Result<Downgraded, Error> {
-        downgrade_frame(self.type_info, self.read_value, encoded, target)
+    /// Removes the fields that the version `target` lacks from `encoded`, which has the current
+    /// version, and puts the fingerprint and the new length before the rest.
+    fn downgrade_frame(&self, encoded: &[u8], target: Fingerprint) -> Result<Downgraded, Error> {
+        let Downgrader { type_info, mut read_value, .. } = *self;
+        let Some(version) = type_info.find_version(target) else {
+            return Err(type_info.wrong_type_error(0, target));
+        };
+
+        let value = value_in(type_info, encoded)?;
+        let downgrade = || downgrade_value(type_info, &mut read_value, value, &version);
+        let new_body = type_info.stack.run(downgrade).map_err(convert_error)?;
+
+        let length = LengthPrefix::new(new_body.bytes.len());
+        let bytes = [&target.to_bytes(), length.as_bytes(), &new_body.bytes].concat();
+        Ok(Downgraded { bytes, removed: new_body.removed })
     }
-}
-
-/// Removes the fields that the version `target` lacks from `encoded`, which has the current
-/// version, and puts the fingerprint and the new length before the rest.
-fn downgrade_frame(
-    type_info: &TypeInfo,
-    read_value: &mut ReadValue<'_>,
-    encoded: &[u8],
-    target: Fingerprint,
-) -> Result<Downgraded, Error> {
-    let Some(version) = type_info.find_version(target) else {
-        return Err(type_info.wrong_type_error(0, target));
-    };
-
-    let value = value_in(type_info, encoded)?;
-    let new_body = type_info.stack.run(|| downgrade_value(type_info, read_value, value, &version));
-    let new_body = new_body.map_err(convert_error)?;
-
-    let length = LengthPrefix::new(new_body.bytes.len());
-    let bytes = [&target.to_bytes(), length.as_bytes(), &new_body.bytes].concat();
-    Ok(Downgraded { bytes, removed: new_body.removed })
 }
 
 /// Returns the body of `encoded`, which has the current version. If that begins with a hash of the

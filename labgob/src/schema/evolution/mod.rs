@@ -26,7 +26,7 @@ use std::sync::Arc;
 use crate::schema::names::{Name, Names};
 pub use change::Change;
 pub use description::Description;
-pub use downgrade::{NewFields, convert, encode_as};
+pub use downgrade::{NewFields, RequestType, convert, encode_as};
 pub(crate) use reading::{FieldCounts, ReadOutcome, ReadValue, VersionState};
 pub(crate) use search::Search;
 #[cfg(test)]

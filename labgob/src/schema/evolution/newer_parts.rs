@@ -34,7 +34,7 @@ pub(super) struct Removal {
 /// Identifies a field by its distance from the end of its struct.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct FieldId {
-    owner: Definition,
+    pub(super) owner: Definition,
     fields_after: usize,
 }
 

@@ -7,7 +7,7 @@
 use std::assert_matches;
 use std::collections::BTreeMap;
 
-use labgob::{Error, Fingerprint, NewFields, decode, encode, encode_as};
+use labgob::{Error, Fingerprint, NewFields, RequestType, convert, decode, encode, encode_as};
 use serde::{Deserialize, Serialize};
 
 use super::encode_like;
@@ -128,4 +128,34 @@ fn only_the_new_fields_decide_whether_a_value_fits_an_older_definition() {
     for (zero, one) in [(1, 1), (0, 0), (1, 0)] {
         assert_matches!(write(Item { count: 50, zero, one }), Err(Error::New { .. }));
     }
+}
+
+/// The outer `State` occurs in no request, whereas its `Count`s do.
+#[test]
+fn a_conversion_protects_only_the_structs_of_requests() {
+    let convert_state = |changes, resets| {
+        let count = third::Count { amount: 5, changes, note: None };
+        let state = third::State { counts: [("x".into(), count)].into(), taken: vec![], resets };
+        let requests = [RequestType::of::<u64>(), RequestType::of::<Vec<third::Count>>()];
+        let definition = Fingerprint::of::<first::State>();
+        convert::<third::State>(&encode(&state).unwrap(), definition, &requests)
+    };
+
+    let old = first::State { counts: [("x".into(), first::Count { amount: 5 })].into() };
+    assert_eq!(convert_state(0, 7), encode(&old));
+
+    let message = "`changes` of Count does not exist in the older definition";
+    assert_eq!(convert_state(1, 7).unwrap_err().to_string(), message);
+}
+
+#[test]
+fn a_conversion_protects_the_fields_of_a_variant() {
+    let urgent = third::Request::Add { name: "x".into(), amount: 5, urgent: true, by: None };
+    let encoded = encode(&urgent).unwrap();
+    let definition = Fingerprint::of::<first::Request>();
+
+    assert_matches!(convert::<third::Request>(&encoded, definition, &[]), Ok(_));
+    let requests = [RequestType::of::<third::Operation<third::Request>>()];
+    let refused = convert::<third::Request>(&encoded, definition, &requests);
+    assert_matches!(refused, Err(Error::New { .. }));
 }
