@@ -54,8 +54,9 @@ where
 
 fn describe_difference<T>() -> String {
     format!(
-        "this client and the server have different definitions of `{}`. Build both from the same \
-         source, or let the type grow only at its end (see docs/services/upgrade.md)",
+        "this client and the server have different definitions of `{}`, and the server cannot \
+         convert between them. Build the client from the same source as the servers. For the \
+         changes that old clients survive, see \"Change a type\" in docs/services/stored-types.md",
         type_name::<T>()
     )
 }
