@@ -68,6 +68,15 @@ fn a_value_behind_a_checked_key_may_grow_and_not_change() {
     check_account_behind((Port(8080), Url("https://x".into())));
 }
 
+/// The fingerprints are equal here, so they would explain nothing.
+#[test]
+fn an_older_build_says_why_it_cannot_read_a_tuple_that_has_grown() {
+    let newer = encode(&(anna(), GROWN)).unwrap();
+    let message = decode::<(Name, first::Account)>(&newer).unwrap_err().to_string();
+    let advice = "in a tuple has grown or changed. Run the build that wrote the value";
+    assert!(message.contains(advice), "{message}");
+}
+
 #[test]
 fn common_types_hide_nothing_from_a_description() {
     type Common = (Uuid, Url, NonZeroU32, IpAddr, SocketAddr, Duration, SystemTime, char);
