@@ -33,14 +33,8 @@ pub fn write(
 
 /// Writes the files of a handout to a folder, and removes all others.
 pub fn write_tree(files: &Files, tree: &Path) -> Result<()> {
-    write_tree_except(files, tree, None)
-}
-
-/// Like [`write_tree`], but does not touch the folder `kept`, which lies inside `tree`.
-pub(crate) fn write_tree_except(files: &Files, tree: &Path, kept: Option<&Path>) -> Result<()> {
     fs::create_dir_all(tree)?;
-    let walk = WalkDir::new(tree).into_iter();
-    for entry in walk.filter_entry(|entry| Some(entry.path()) != kept) {
+    for entry in WalkDir::new(tree) {
         let path = entry?.into_path();
         if !path.is_dir() && !files.contains_key(path.strip_prefix(tree)?) {
             fs::remove_file(path)?;

@@ -150,17 +150,32 @@ fn a_link_to_another_disk_stops_the_command() {
 }
 
 #[test]
-fn an_edit_that_only_the_copy_of_the_solutions_has_stops_the_command() {
+fn work_that_only_the_copy_of_the_solutions_has_stops_the_command() {
     if !rig::is_installed("make") {
         return;
     }
     let project = Project::with(CHECKOUT);
-    project.write("target/solutions/a.rs", "// mine");
-    let original = fs::File::open(project.path("solutions/a.rs")).unwrap();
-    original.set_modified(std::time::UNIX_EPOCH).unwrap();
+    for folder in ["target/solutions", "target/solutions-as-generated"] {
+        project.write(&format!("{folder}/test.rs"), "// generated");
+        project.write(&format!("{folder}/untouched.rs"), "// generated");
+    }
 
-    assert_result(&project.make_clean(), ERROR, "has changes that solutions/a.rs lacks");
-    assert!(project.path("target/solutions/a.rs").exists());
+    // A link that was replaced, an edited copy, and new files.
+    for name in ["a.rs", "test.rs", "raft/timer.rs", "my notes/.plan", "raft/target/b.txt"] {
+        let file = format!("target/solutions/{name}");
+        project.write(&file, "// mine");
+        assert_result(&project.make_clean(), ERROR, &format!("(1 in all):\n  {file}\n"));
+        fs::remove_file(project.path(&file)).unwrap();
+    }
+
+    // Nothing is lost with a file that `solutions` has too, or with what cargo has written.
+    for file in ["solutions/a.rs", "target/solutions/a.rs"] {
+        project.write(file, "// mine");
+    }
+    project.write("target/solutions/Cargo.lock", "# pruned");
+    project.write("target/solutions/target/debug/a", "built");
+    assert_result(&project.make_clean(), PASS, "Removed");
+    assert!(!project.path("target").exists());
 }
 
 #[test]
