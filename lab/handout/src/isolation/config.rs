@@ -23,7 +23,7 @@ const PROGRAMS: [&str; 2] = ["linker", "rustc"];
 /// Who has written a file.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Owner {
-    /// The profiles in this project's own file belong to its code, and students have them too.
+    /// The profiles in the copy's own file belong to its code, and students have them too.
     Project,
     Machine,
 }

@@ -15,7 +15,7 @@ fn main() {
     let checks_overflow = std::panic::catch_unwind(|| std::hint::black_box(255u8) + 1).is_err();
     print!("{} {checks_overflow} {:?}", cfg!(debug_assertions), option_env!("RUSTC_BOOTSTRAP"));
 }"#;
-const AS_THE_PROJECT_SAYS: &str = "false true None";
+const AS_THE_COPY_SAYS: &str = "false true None";
 
 /// Each line would make the build fail, change the program, or put it in another place.
 const AWKWARD_SETTINGS: &str = r#"
@@ -42,7 +42,8 @@ impl Machine {
     fn new() -> Machine {
         let mut machine = Machine { top: TempDir::new().unwrap(), environment: environment() };
         machine.set("CARGO_HOME", machine.path("cargo").to_str().unwrap());
-        machine.write("user/labs/.cargo/config.toml", "profile.dev.debug-assertions = false");
+        machine.write("user/labs/Cargo.toml", "");
+        machine.write("build/copy/.cargo/config.toml", "profile.dev.debug-assertions = false");
         machine.write_package("build/copy", "toy", "[workspace]");
         machine.write("build/copy/src/main.rs", PROGRAM);
         machine
@@ -109,29 +110,33 @@ fn no_variable_changes_a_build() {
     ] {
         machine.set(name, value);
     }
-    assert_eq!(machine.run(), AS_THE_PROJECT_SAYS);
+    assert_eq!(machine.run(), AS_THE_COPY_SAYS);
     assert!(machine.path("build/debug/toy").exists() && !shared.exists());
 }
 
 #[test]
 fn no_file_changes_a_build() {
-    for file in
-        ["cargo/config.toml", "cargo/config", "user/.cargo/config.toml", "build/.cargo/config"]
-    {
+    for file in [
+        "cargo/config.toml",
+        "cargo/config",
+        "user/.cargo/config.toml",
+        "user/labs/.cargo/config.toml",
+        "build/.cargo/config",
+    ] {
         let machine = Machine::new();
         machine.write(file, AWKWARD_SETTINGS);
-        assert_eq!(machine.run(), AS_THE_PROJECT_SAYS, "{file}");
+        assert_eq!(machine.run(), AS_THE_COPY_SAYS, "{file}");
         assert!(!machine.path("shared").exists(), "{file}");
     }
 
     let machine = Machine::new();
     machine.write("cargo/config.toml", "include = [{ path = 'more/mine.toml' }]");
     machine.write("cargo/more/mine.toml", AWKWARD_SETTINGS);
-    assert_eq!(machine.run(), AS_THE_PROJECT_SAYS);
+    assert_eq!(machine.run(), AS_THE_COPY_SAYS);
 }
 
 #[test]
-fn only_the_profiles_in_the_file_of_the_project_change_a_build() {
+fn only_the_profiles_in_the_file_of_the_copy_change_a_build() {
     let machine = Machine::new();
     machine.write("build/copy/.cargo/config.toml", AWKWARD_SETTINGS);
     assert_eq!(machine.run(), "true false None");
@@ -185,7 +190,7 @@ fn a_mirror_and_a_linker_keep_working() {
                 .success()
         );
 
-        assert_eq!(machine.run(), AS_THE_PROJECT_SAYS);
+        assert_eq!(machine.run(), AS_THE_COPY_SAYS);
         let linked = fs::read_to_string(machine.path(&format!("{base}linked"))).unwrap();
         assert!(linked.contains("-Lmine"), "{linked}");
     }
@@ -222,7 +227,8 @@ fn variables_and_nearer_files_take_precedence() {
 
     machine.cargo_run().unwrap();
     let collected = fs::read_to_string(machine.path("build/copy").join(COLLECTED)).unwrap();
-    let expected = "build.rustflags = ['-La', '-Lb']\nnet.retry = 2";
+    let expected =
+        "build.rustflags = ['-La', '-Lb']\nnet.retry = 2\nprofile.dev.debug-assertions = false";
     assert_eq!(collected.parse::<toml::Table>().unwrap(), expected.parse().unwrap());
 }
 
