@@ -15,8 +15,8 @@ pub const CHECKSUMS: &str = ".cargo/checksums.txt";
 
 const HEADER: &str = "# The files as they were generated, for `cargo handout --update`.\n";
 
-/// These belong to the learner, so an update never adds, changes or removes them.
-pub(crate) const MAKEFILES: [&str; 2] = ["Makefile", "GNUmakefile"];
+/// It belongs to the learner, so an update never adds, changes or removes it.
+pub(crate) const MAKEFILE: &str = "Makefile";
 
 /// These are no amendments, because an update has to replace them.
 const RECORDS: [&str; 2] = [ORIGIN, CHECKSUMS];
@@ -33,7 +33,7 @@ impl Checksums {
         let entries = listing.split('\0').filter_map(|entry| {
             let (fields, path) = entry.split_once('\t')?;
             let hash = fields.rsplit(' ').next()?.get(..HASH_DIGITS)?;
-            let is_recorded = !MAKEFILES.contains(&path) && !RECORDS.contains(&path);
+            let is_recorded = path != MAKEFILE && !RECORDS.contains(&path);
             is_recorded.then(|| (path.to_owned(), hash.to_owned()))
         });
         Checksums(entries.collect())

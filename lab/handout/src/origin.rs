@@ -16,9 +16,6 @@ pub const ORIGIN: &str = ".cargo/handout.toml";
 
 const HEADER: &str = "# How this handout was made, for `cargo handout --update` and the grader.\n";
 
-/// The only release that wrote this file, but not its own name into it.
-const UNNAMED_RELEASE: &str = "0.2.0";
-
 /// The folder with the rules by which the sources become a handout.
 const RULES: &str = "lab/handout/data";
 
@@ -28,7 +25,7 @@ struct Origin {
     track: Track,
     labs: Vec<String>,
     solved: Vec<String>,
-    release: Option<String>,
+    release: String,
 }
 
 /// The release of the handouts that the checkout at `root` makes, such as `0.3.0-9c41d07e`.
@@ -54,8 +51,7 @@ pub fn release(root: &Path) -> Result<String> {
 
 /// The [`release`] that the text of [`ORIGIN`] records. `None` if the text is malformed.
 pub fn recorded_release(text: &str) -> Option<String> {
-    let origin: Origin = toml::from_str(text).ok()?;
-    Some(origin.release.unwrap_or_else(|| UNNAMED_RELEASE.to_owned()))
+    toml::from_str::<Origin>(text).ok().map(|origin| origin.release)
 }
 
 pub(crate) fn to_file(root: &Path, asked: &Asked) -> Result<File> {

@@ -7,9 +7,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use lab_arguments::labs::Labs;
-use tempfile::TempDir;
 
 use crate::git;
+use crate::project::{Project, handout_in};
 
 const LIST: &str = "lab/labs.json";
 const MANIFEST: &str = "votes/Cargo.toml";
@@ -39,49 +39,22 @@ const FILES: [(&str, &str); 8] = [
     (TESTS, "fn once_61a() {}\nfn twice_61b() {}\n"),
 ];
 
-/// A copy of the project that has the lab, with room for handouts beside it.
-struct Project {
-    folder: TempDir,
+/// Adds the lab to a project.
+fn with_lab(project: Project) -> Project {
+    handout::write(FILES, &project.root()).unwrap();
+    project.edit(LIST, "\"labs\": [", ENTRY);
+    project.edit("Cargo.toml", "members = [\n", "members = [\n    \"votes\",\n");
+    project
 }
 
-impl Project {
-    fn new() -> Project {
-        let project = Project { folder: tempfile::tempdir().unwrap() };
-        let root = handout::root().unwrap();
-        let read = |name: String| (name.clone(), handout::read_source(&root, &name).unwrap());
-        let files = handout::tracked(&root).unwrap().into_iter().map(read);
-        handout::write(files, &project.root()).unwrap();
-
-        handout::write(FILES, &project.root()).unwrap();
-        project.edit(LIST, "\"labs\": [", ENTRY);
-        project.edit("Cargo.toml", "members = [\n", "members = [\n    \"votes\",\n");
-        project
-    }
-
-    fn root(&self) -> PathBuf {
-        self.folder.path().join("project")
-    }
-
-    /// Replaces the first `old` in a file, and returns the file's previous text.
-    fn edit(&self, file: &str, old: &str, new: &str) -> String {
-        let path = self.root().join(file);
-        let text = fs::read_to_string(&path).unwrap();
-        assert!(text.contains(old), "{file} lacks {old}");
-        fs::write(path, text.replacen(old, new, 1)).unwrap();
-        text
-    }
-
-    /// Runs `cargo handout` with `options` and the folder `name`. Returns that, or else the error.
-    fn handout(&self, options: &str, name: &str) -> Result<PathBuf, String> {
-        let out = self.folder.path().join(name);
-        let mut command = git::isolated(rig::program("handout"));
-        command.current_dir(self.root()).args(options.split(' ')).arg(&out);
-        let output = command.output().unwrap();
-        if output.status.success() {
-            Ok(out)
-        } else {
-            Err(String::from_utf8_lossy_owned(output.stderr))
-        }
+/// Runs `cargo handout` with `options` and the folder `name`. Returns that, or else the error.
+fn hand_out(project: &Project, options: &str, name: &str) -> Result<PathBuf, String> {
+    let out = project.beside(name);
+    let output = handout_in(&project.root()).args(options.split(' ')).arg(&out).output().unwrap();
+    if output.status.success() {
+        Ok(out)
+    } else {
+        Err(String::from_utf8_lossy_owned(output.stderr))
     }
 }
 
@@ -111,15 +84,15 @@ fn assert_has_the_stubs(handout: &Path) {
 
 #[test]
 fn one_entry_gives_the_handout_its_stubs_or_its_solution() {
-    let project = Project::new();
-    assert_has_the_stubs(&project.handout("--labs 61 --solved 2-4 --out", "stubs").unwrap());
+    let project = with_lab(Project::small());
+    assert_has_the_stubs(&hand_out(&project, "--labs 61 --solved 2-4 --out", "stubs").unwrap());
 
-    let solved = project.handout("--labs 61 --solved 2-61 --out", "solved").unwrap();
+    let solved = hand_out(&project, "--labs 61 --solved 2-61 --out", "solved").unwrap();
     assert!(read(&solved, "votes/src/server/tally.rs").contains("the answer"));
     assert!(!solved.join("votes/stubs").exists());
-    assert!(!solved.join("kvraft/src/append").exists(), "the range has taken in the classic lab");
+    assert!(!solved.join("classic").exists(), "the range has taken in the classic lab");
 
-    let refusal = project.handout("--labs 61b --solved 2-61a --out", "half").unwrap_err();
+    let refusal = hand_out(&project, "--labs 61b --solved 2-61a --out", "half").unwrap_err();
     assert!(refusal.contains("lab 61: it can only be solved as a whole"), "{refusal}");
 }
 
@@ -128,42 +101,56 @@ fn other_handouts_lack_the_lab_until_an_update_adds_it() {
     if git::is_missing() {
         return;
     }
-    let project = Project::new();
-    let labs = project.handout("--labs 2-4 --out", "labs").unwrap();
+    let project = with_lab(Project::small());
+    let labs = hand_out(&project, "--labs 2-4 --out", "labs").unwrap();
     assert!(!labs.join("votes").exists() && !labs.join("docs/labs/votes.md").exists());
     for file in ["Cargo.toml", LIST, "README.md"] {
         assert!(!read(&labs, file).contains("votes"), "{file}");
     }
 
-    project.handout("--labs 2-4,61 --update", "labs").unwrap();
+    hand_out(&project, "--labs 2-4,61 --update", "labs").unwrap();
     assert_has_the_stubs(&labs);
     assert!(read(&labs, "Cargo.toml").contains("\"votes\","));
 
     // A later update keeps the lab, and cannot solve it.
-    project.handout("--update", "labs").unwrap();
-    project.handout("--solved 61 --update", "labs").unwrap_err();
+    hand_out(&project, "--update", "labs").unwrap();
+    hand_out(&project, "--solved 61 --update", "labs").unwrap_err();
     assert_has_the_stubs(&labs);
 }
 
 #[test]
 fn a_lab_brings_the_labs_that_it_builds_on() {
-    let project = Project::new();
+    let project = with_lab(Project::small());
     project.edit(LIST, "\"builds_on\": \"2-4\",\n  \"stubs\"", "\"builds_on\": \"5\", \"stubs\"");
-    let labs = project.handout("--labs 61 --out", "labs").unwrap();
-    assert!(read(&labs, "shardkv/src/clerk.rs").contains("todo!(\"5A: "));
-    assert!(!labs.join("mapreduce").exists());
+    let labs = hand_out(&project, "--labs 61 --out", "labs").unwrap();
+    assert!(read(&labs, "shardkv/src/lib.rs").contains("// 5: "));
+    assert!(!labs.join("classic").exists());
+}
+
+/// A file, its text, the mistake in place of that text, and words of the message.
+type Mistake = (&'static str, &'static str, &'static str, &'static str);
+
+const TESTER: &str = "tester.workspace = true\n";
+
+/// Makes the mistakes one at a time. Without them, the lab can be handed out.
+fn assert_each_is_refused(project: &Project, mistakes: &[Mistake]) {
+    for (file, old, new, cause) in mistakes {
+        let original = project.edit(file, old, new);
+        let refusal = hand_out(project, "--labs 61 --out", "labs").expect_err(cause);
+        assert!(refusal.contains(cause) && refusal.contains(LIST), "{cause}: {refusal}");
+        project.write(file, &original);
+    }
+    hand_out(project, "--labs 61 --out", "labs").unwrap();
 }
 
 #[test]
 fn each_mistake_is_refused_with_its_cause() {
-    let tester = "tester.workspace = true\n";
-    // The file, its text, the mistake in place of that text, and words of the message.
     let mistakes = [
         (LIST, "\"given\"", "\"gvien\"", "unknown field `gvien`"),
         (LIST, "\"guide\": \"docs/labs/votes.md\",", "", "missing field `guide`"),
         (LIST, "votes.md", "vote.md", "its guide docs/labs/vote.md is missing"),
         (LIST, "\"crate\": \"votes\"", "\"crate\": \"vote\"", "its crate is missing"),
-        (LIST, "\"crate\": \"votes\"", "\"crate\": \"kvraft\"", "needs its own"),
+        (LIST, "\"crate\": \"votes\"", "\"crate\": \"rsm\"", "needs its own"),
         (LIST, "\"lab\": \"61\"", "\"lab\": \"Lab 61\"", "its name must be a number"),
         (LIST, "\"61b\"", "\"62b\"", "must be called 61b"),
         (LIST, "\"2-4\"", "\"kv3\"", "only on earlier labs"),
@@ -179,10 +166,17 @@ fn each_mistake_is_refused_with_its_cause() {
         (STUB, "// 61B: again\n", "", "part 61b has no stubs"),
         (TESTS, "twice_61b", "twice", "part 61b has no tests"),
         (MANIFEST, "\"votes\"", "\"ballots\"", "give both the same name"),
-        (MANIFEST, tester, "", "lacks `tester.workspace = true`"),
+        (MANIFEST, TESTER, "", "lacks `tester.workspace = true`"),
+    ];
+    assert_each_is_refused(&with_lab(Project::small()), &mistakes);
+}
+
+#[test]
+fn a_use_of_what_our_handouts_lack_is_refused() {
+    let mistakes = [
         (
             MANIFEST,
-            tester,
+            TESTER,
             "tester = {}\nservice-tester.path = \"../tester/service\"",
             "service-tester, which handouts do not",
         ),
@@ -192,15 +186,7 @@ fn each_mistake_is_refused_with_its_cause() {
         // Students write this loop in lab 2, which is not solved here.
         (TESTS, "{}", "{ servers.ask_until::<A, _>() }", "uses `ask_until` of labrpc"),
     ];
-
-    let project = Project::new();
-    for (file, old, new, cause) in mistakes {
-        let original = project.edit(file, old, new);
-        let refusal = project.handout("--labs 61 --out", "labs").expect_err(cause);
-        assert!(refusal.contains(cause) && refusal.contains(LIST), "{cause}: {refusal}");
-        fs::write(project.root().join(file), original).unwrap();
-    }
-    project.handout("--labs 61 --out", "labs").unwrap();
+    assert_each_is_refused(&with_lab(Project::copy_of_ours()), &mistakes);
 }
 
 #[test]

@@ -10,27 +10,29 @@ use std::process::Command;
 use handout::{Asked, Plan, Track};
 
 use crate::git;
+use crate::project::{Project, handout_in};
 
-// Git's options for who commits. `--update` recognises the generator's commits by their author.
-const GENERATOR: [&str; 4] = ["-c", "user.name=The labs", "-c", "user.email=labs@localhost"];
+/// Git's options for a commit that is not the generator's.
 const LEARNER: [&str; 4] = ["-c", "user.name=a", "-c", "user.email=a@localhost"];
 
 /// The git repository of a handout. It stays on disk after a failed test, for inspection.
 struct Repository {
     folder: PathBuf,
+    /// The project from which it is made and updated.
+    project: PathBuf,
 }
 
 impl Repository {
     /// Chooses a folder that does not exist yet.
-    fn new(name: &str) -> Repository {
+    fn new(name: &str, project: PathBuf) -> Repository {
         let folder = rig::temporary_folder().join(name);
         let _ = fs::remove_dir_all(&folder);
-        Repository { folder }
+        Repository { folder, project }
     }
 
     /// The program `handout`, with this folder as the value of `--out` or `--update`.
     fn handout(&self, mode: &str, options: &[&str]) -> Command {
-        let mut handout = git::isolated(rig::program("handout"));
+        let mut handout = handout_in(&self.project);
         handout.args(options).arg(mode).arg(&self.folder);
         handout
     }
@@ -51,15 +53,9 @@ impl Repository {
         String::from_utf8_lossy_owned([output.stdout, output.stderr].concat())
     }
 
-    fn commit_all(&self, identity: &[&str], options: &[&str]) {
+    fn commit_all(&self, options: &[&str]) {
         self.git(&["add", "--all"]);
-        self.git(&[identity, &["commit", "--quiet", "--message=x"], options].concat());
-    }
-
-    /// Makes the files as they are now those of an earlier release, which recorded no checksums.
-    fn pretend_generated(&self) {
-        fs::remove_file(self.folder.join(handout::CHECKSUMS)).unwrap();
-        self.commit_all(&GENERATOR, &["--amend"]);
+        self.git(&[&LEARNER[..], &["commit", "--quiet", "--message=x"], options].concat());
     }
 
     /// Runs the `git … >correction.patch` that an update has suggested, and returns the patch.
@@ -111,18 +107,26 @@ fn the_lists_fit_the_sources() {
 /// quote them, but must not keep the reader from testing the edit.
 #[test]
 fn an_edited_model_solution_can_be_tested() {
-    let root = handout::root().unwrap();
-    let copy = tempfile::tempdir().unwrap();
-    let read = |name: String| (name.clone(), handout::read_source(&root, &name).unwrap());
-    handout::write(handout::tracked(&root).unwrap().into_iter().map(read), copy.path()).unwrap();
-    fs::write(copy.path().join("solutions/raft/src/raft.rs"), "// mine\n").unwrap();
+    let project = Project::copy_of_ours();
+    project.write("solutions/raft/src/raft.rs", "// mine\n");
 
-    let files = handout::solutions::in_handout(copy.path()).unwrap();
+    let files = handout::solutions::in_handout(&project.root()).unwrap();
     assert_eq!(files[Path::new("raft/src/raft.rs")].text(), "// mine\n");
 
     // A handout for learners does need those rules, so it is refused.
     let asked = Asked { track: Track::Course, labs: vec!["3a".into()], solved: Vec::new() };
-    assert!(Plan::new(copy.path(), asked).unwrap_err().to_string().contains("no longer matches"));
+    assert!(
+        Plan::new(&project.root(), asked).unwrap_err().to_string().contains("no longer matches")
+    );
+}
+
+const TEST: &str = "raft/tests/lab/main.rs";
+const CHAPTER: &str = "docs/exactly-once.md";
+const NEW_PAGE: &str = "docs/errata.md";
+
+/// Changes a test, as the staff do in the middle of a term.
+fn correct_the_test(project: &Project) {
+    project.edit(TEST, "basic_3a", "corrected_3a");
 }
 
 /// A correction in the middle of a term changes nothing that the learner has written.
@@ -131,30 +135,30 @@ fn a_handout_takes_corrections() {
     if git::is_missing() {
         return;
     }
-    let repo = Repository::new("corrected");
+    let project = Project::small();
+    project.add("docs/old.png", "\0");
+    let repo = Repository::new("corrected", project.root());
     let options = ["--labs", "3", "--solved", "2"];
     repo.generate(&options);
-
-    // Make the first commit that of an earlier release, with a wrong test, a file too many, and a
-    // file too few.
-    let test = repo.read("raft/tests/lab/election_3a.rs");
-    repo.write("raft/tests/lab/election_3a.rs", "// wrong");
-    repo.write("old.png", "\0");
-    fs::remove_file(repo.folder.join("clippy.toml")).unwrap();
-    repo.pretend_generated();
+    assert!(repo.has("docs/old.png"));
 
     // The learner writes some code, and the staff add a file.
-    repo.write("raft/src/raft.rs", "// mine");
+    repo.write("raft/src/lib.rs", "// mine");
     repo.write("syllabus.md", "ours");
-    repo.commit_all(&LEARNER, &[]);
+    repo.commit_all(&[]);
 
-    // The update restores our files, and keeps everybody else's, whatever the settings of git.
+    // The next release has another test, one file less and one file more.
+    correct_the_test(&project);
+    fs::remove_file(project.root().join("docs/old.png")).unwrap();
+    project.add(NEW_PAGE, "# Errata\n");
+
+    // The update corrects our files, and keeps everybody else's, whatever the settings of git.
     repo.write(".git/config", &(repo.read(".git/config") + git::AWKWARD_SETTINGS));
     let printed = repo.update(&[]);
-    assert_eq!(repo.read("raft/tests/lab/election_3a.rs"), test);
-    assert_eq!(repo.read("raft/src/raft.rs"), "// mine");
+    assert!(repo.read(TEST).contains("corrected_3a"));
+    assert_eq!(repo.read("raft/src/lib.rs"), "// mine");
     assert_eq!(repo.read("syllabus.md"), "ours");
-    assert!(!repo.has("old.png") && repo.has("clippy.toml"));
+    assert!(!repo.has("docs/old.png") && repo.has(NEW_PAGE));
     assert!(repo.has("Makefile"));
     assert_eq!(repo.git(&["status", "--porcelain"]), "");
 
@@ -173,22 +177,19 @@ fn a_handout_takes_corrections() {
     repo.remove();
 }
 
-const WITHHELD: &str = "docs/how-it-works/8-exactly-once.md";
-const WRONG_TEST: &str = "raft/tests/lab/election_3a.rs";
-
 /// Withholds a chapter, adds a page and edits the README, all in the handout's own commit.
 fn amend(repo: &Repository) {
-    fs::remove_file(repo.folder.join(WITHHELD)).unwrap();
+    fs::remove_file(repo.folder.join(CHAPTER)).unwrap();
     repo.write("COURSE.md", "ours");
     repo.write("README.md", "See COURSE.md.");
-    repo.commit_all(&LEARNER, &["--amend"]);
+    repo.commit_all(&["--amend"]);
 }
 
 #[track_caller]
 fn assert_amended_and_corrected(repo: &Repository) {
     assert_eq!([repo.read("COURSE.md"), repo.read("README.md")], ["ours", "See COURSE.md."]);
-    assert_eq!(repo.git(&["log", "--full-history", "--", WITHHELD]), "");
-    assert!(repo.read(WRONG_TEST).contains("initial_election_3a"));
+    assert_eq!(repo.git(&["log", "--full-history", "--", CHAPTER]), "");
+    assert!(repo.read(TEST).contains("corrected_3a"));
     assert_eq!(repo.git(&["status", "--porcelain"]), "");
 }
 
@@ -197,7 +198,9 @@ fn amendments_survive_a_correction() {
     if git::is_missing() {
         return;
     }
-    let repo = Repository::new("amended");
+    let project = Project::small();
+    project.add(CHAPTER, "# Exactly once\n");
+    let repo = Repository::new("amended", project.root());
     repo.generate(&["--labs", "3", "--solved", "2"]);
 
     // An amendment alone is no reason for a commit, even if git has forgotten the original.
@@ -205,81 +208,67 @@ fn amendments_survive_a_correction() {
     repo.git(&["reflog", "expire", "--expire=now", "--all"]);
     assert!(repo.update(&[]).contains("up to date"));
 
-    // In an earlier release, a test was wrong, and the README and the chapter were different.
-    repo.write(WRONG_TEST, "// wrong");
-    let wrong_hash = repo.git(&["hash-object", WRONG_TEST]);
-    let earlier = |line: &str| match line.split_once(' ') {
-        Some((_, path @ (WRONG_TEST | WITHHELD | "README.md"))) => {
-            format!("{wrong_hash:.12} {path}\n")
-        }
-        _ => format!("{line}\n"),
-    };
-    let record: String = repo.read(handout::CHECKSUMS).lines().map(earlier).collect();
-    repo.write(handout::CHECKSUMS, &record);
-    repo.commit_all(&LEARNER, &["--amend"]);
+    // The next release also changes the README and the chapter.
+    correct_the_test(&project);
+    project.write("README.md", "Begin here.\n");
+    project.write(CHAPTER, "# At most once\n");
 
     let printed = repo.update(&[]);
     assert_amended_and_corrected(&repo);
     assert!(printed.contains("README.md stays as you have amended it"), "{printed}");
-    assert!(!printed.contains(WITHHELD) && !printed.contains("COURSE.md"), "{printed}");
+    assert!(!printed.contains(CHAPTER) && !printed.contains("COURSE.md"), "{printed}");
 
     // The next update starts from a commit that nobody has amended.
     assert!(repo.update(&[]).contains("up to date"));
     repo.remove();
 }
 
-/// Handouts of release 0.2.0 have no checksums, so only git's reflog can tell what was amended.
 #[test]
-fn an_amended_handout_without_checksums_is_corrected_or_refused() {
-    const GUIDE: &str = "docs/testing/simulator-rules.md";
+fn an_amended_file_takes_a_correction_of_its_other_lines() {
+    const GUIDE: &str = "docs/labs/raft.md";
     if git::is_missing() {
         return;
     }
-    let repo = Repository::new("amended-without-checksums");
+    let project = Project::small();
+    project.add(CHAPTER, "# Exactly once\n");
+    project.write(GUIDE, "Wrong.\n\nUnchanged.\n");
+    let repo = Repository::new("amended-guide", project.root());
     repo.generate(&["--labs", "3", "--solved", "2"]);
-    let guide = repo.read(GUIDE);
-    repo.write(GUIDE, &format!("Wrong.\n{guide}"));
-    repo.write(WRONG_TEST, "// wrong");
-    fs::remove_file(repo.folder.join("clippy.toml")).unwrap();
-    repo.pretend_generated();
-    repo.git(&["reflog", "expire", "--expire=now", "--all"]);
-    repo.write(GUIDE, &format!("Wrong.\n{guide}Ours.\n"));
+    repo.write(GUIDE, "Wrong.\n\nUnchanged.\nOurs.\n");
     amend(&repo);
 
-    let clone = Repository::new("amended-without-reflog");
-    repo.git(&["clone", "--quiet", ".", clone.folder.to_str().unwrap()]);
-    let output = clone.handout("--update", &[]).output().unwrap();
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && error.contains("could undo your changes"), "{output:?}");
-    assert_eq!(clone.git(&["rev-parse", "HEAD"]), repo.git(&["rev-parse", "HEAD"]));
+    correct_the_test(&project);
+    project.edit(GUIDE, "Wrong", "Right");
+    project.add(NEW_PAGE, "# Errata\n");
 
     let printed = repo.update(&[]);
     assert_amended_and_corrected(&repo);
-    assert!(printed.contains("clippy.toml is new. Check whether"), "{printed}");
-    assert_eq!(repo.read(GUIDE), format!("{guide}Ours.\n"));
+    assert!(printed.contains(&format!("{NEW_PAGE} is new. Check whether")), "{printed}");
+    assert_eq!(repo.read(GUIDE), "Right.\n\nUnchanged.\nOurs.\n");
     assert!(repo.update(&[]).contains("up to date"));
     repo.remove();
-    clone.remove();
 }
 
 #[test]
 fn the_release_of_a_handout_changes_only_with_its_code() {
-    let root = handout::root().unwrap();
-    let copy = tempfile::tempdir().unwrap();
-    let read = |name: String| (name.clone(), handout::read_source(&root, &name).unwrap());
-    handout::write(handout::tracked(&root).unwrap().into_iter().map(read), copy.path()).unwrap();
+    let project = Project::copy_of_ours();
     let release_after_edit = |name: &str| {
-        let text = fs::read_to_string(copy.path().join(name)).unwrap_or_default();
-        handout::write([(name, text + "\n")], copy.path()).unwrap();
-        handout::release(copy.path()).unwrap()
+        let text = fs::read_to_string(project.root().join(name)).unwrap_or_default();
+        project.write(name, &(text + "\n"));
+        handout::release(&project.root()).unwrap()
     };
 
-    let mut before = handout::release(&root).unwrap();
-    for name in [WITHHELD, "grading/raft.toml", "cluster/kvd/src/main.rs", "inbox/ada/raft.rs"] {
+    let mut before = handout::release(&handout::root().unwrap()).unwrap();
+    for name in [
+        "docs/how-it-works/8-exactly-once.md",
+        "grading/raft.toml",
+        "cluster/kvd/src/main.rs",
+        "inbox/ada/raft.rs",
+    ] {
         assert_eq!(release_after_edit(name), before, "{name}");
     }
     for name in [
-        WRONG_TEST,
+        "raft/tests/lab/election_3a.rs",
         "solutions/rsm/src/reader.rs",
         "solutions/kvraft/src/versioned/clerk.rs",
         "solutions/shardkv/src/group.rs",
@@ -295,22 +284,29 @@ fn the_release_of_a_handout_changes_only_with_its_code() {
 /// Learners may edit the given Raft and the stubs, and both can have mistakes of ours.
 #[test]
 fn a_correction_reaches_the_learners_files_and_keeps_their_edits() {
-    const UNTOUCHED: &str = "raft/src/raft.rs";
+    const UNTOUCHED: &str = "raft/src/lib.rs";
     const EDITED: &str = "rsm/src/lib.rs";
-    const REWRITTEN: &str = "kvraft/src/versioned/clerk.rs";
-    const DELETED: &str = "kvraft/src/versioned/server.rs";
+    const REWRITTEN: &str = "rsm/src/reader.rs";
+    const DELETED: &str = "rsm/src/pending.rs";
     if git::is_missing() {
         return;
     }
-    let repo = Repository::new("corrected-given-code");
-    repo.generate(&["--labs", "4", "--solved", "2-3d"]);
-    let (raft, rsm) = (repo.read(UNTOUCHED), repo.read(EDITED));
+    let project = Project::small();
+    project.add(REWRITTEN, "// 4: read\n");
+    project.add(DELETED, "// 4: wait\n");
+    let raft = project.read(UNTOUCHED);
+    let rsm = project.read(EDITED);
 
-    // In the earlier release, each file began with a mistake.
-    for file in [UNTOUCHED, EDITED, REWRITTEN, DELETED] {
-        repo.write(file, &format!("// wrong\n{}", repo.read(file)));
+    // In the release that is handed out, each file begins with a mistake.
+    let files = [UNTOUCHED, EDITED, REWRITTEN, DELETED];
+    for file in files {
+        project.write(file, &format!("// wrong\n{}", project.read(file)));
     }
-    repo.pretend_generated();
+    let repo = Repository::new("corrected-given-code", project.root());
+    repo.generate(&["--labs", "4", "--solved", "2-3"]);
+    for file in files {
+        project.edit(file, "// wrong\n", "");
+    }
 
     // Work that is not committed stops the update.
     let edited = repo.read(EDITED) + "// mine\n";
@@ -320,7 +316,7 @@ fn a_correction_reaches_the_learners_files_and_keeps_their_edits() {
 
     repo.write(REWRITTEN, "// mine\n");
     fs::remove_file(repo.folder.join(DELETED)).unwrap();
-    repo.commit_all(&LEARNER, &[]);
+    repo.commit_all(&[]);
     let printed = repo.update(&[]);
 
     assert_eq!(repo.read(UNTOUCHED), raft);
@@ -335,39 +331,45 @@ fn a_correction_reaches_the_learners_files_and_keeps_their_edits() {
     repo.remove();
 }
 
-/// Such a handout does not say how it was made. A wrong guess would reveal a solution.
+/// Without these records, an update could reveal a solution or undo an amendment.
 #[test]
-fn a_handout_from_before_release_0_2_is_refused() {
+fn a_handout_from_before_release_0_3_is_refused() {
     if git::is_missing() {
         return;
     }
-    let repo = Repository::new("without-record");
-    repo.generate(&["--labs", "4", "--solved", "2-3"]);
-    repo.git(&["rm", "--quiet", handout::ORIGIN]);
-    repo.pretend_generated();
-    let before = repo.git(&["rev-parse", "HEAD"]);
+    let project = Project::small();
+    for record in [handout::ORIGIN, handout::CHECKSUMS] {
+        let repo = Repository::new("without-record", project.root());
+        repo.generate(&["--labs", "4", "--solved", "2-3"]);
+        repo.git(&["rm", "--quiet", record]);
+        repo.commit_all(&["--amend"]);
+        let before = repo.git(&["rev-parse", "HEAD"]);
 
-    let output = repo.handout("--update", &[]).output().unwrap();
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && error.contains("older than release 0.2.0"), "{output:?}");
-    assert_eq!(repo.git(&["rev-parse", "HEAD"]), before);
-    repo.remove();
+        let output = repo.handout("--update", &[]).output().unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success(), "{output:?}");
+        assert!(error.contains(record) && error.contains("older than release 0.3.0"), "{error}");
+        assert_eq!(repo.git(&["rev-parse", "HEAD"]), before);
+        repo.remove();
+    }
 }
 
-/// Learners may have written either file in a clone that the staff cannot see, and a change to it
-/// would then stop their `git pull`.
+/// Learners may have written their makefile in a clone that the staff cannot see, and a change to
+/// it would then stop their `git pull`.
 #[test]
 fn a_correction_neither_adds_nor_removes_a_makefile() {
     if git::is_missing() {
         return;
     }
-    let repo = Repository::new("with-gnu-makefile");
+    let project = Project::small();
+    let repo = Repository::new("with-renamed-makefile", project.root());
     repo.generate(&["--labs", "2"]);
     repo.git(&["mv", "Makefile", "GNUmakefile"]);
-    repo.pretend_generated();
+    repo.commit_all(&["--amend"]);
 
+    correct_the_test(&project);
     repo.update(&[]);
-    assert!(repo.has(handout::CHECKSUMS), "there was no correction");
+    assert!(repo.read(TEST).contains("corrected_3a"));
     assert!(repo.has("GNUmakefile") && !repo.has("Makefile"));
     assert!(repo.update(&[]).contains("up to date"));
     repo.remove();
@@ -380,13 +382,13 @@ fn a_correction_adds_the_classic_lab() {
     if git::is_missing() {
         return;
     }
-    let repo = Repository::new("with-classic-lab");
+    let repo = Repository::new("with-classic-lab", handout::root().unwrap());
 
     // Hand out lab 4, and let the learner change the crate's root.
     repo.generate(&["--labs", "4", "--solved", "2-3"]);
     let mine = format!("// mine\n{}", repo.read("kvraft/src/lib.rs"));
     repo.write("kvraft/src/lib.rs", &mine);
-    repo.commit_all(&LEARNER, &[]);
+    repo.commit_all(&[]);
 
     repo.update(&["--labs", "kv3"]);
 
@@ -404,19 +406,21 @@ fn a_correction_adds_the_classic_lab() {
     repo.remove();
 }
 
-/// A handout of release 0.2.0 may have labs 1 and 5 although its options do not ask for them.
+/// A handout of release 0.3.0 may have more labs than its options ask for, if it is the update of
+/// one that came with all labs.
 #[test]
 fn a_correction_keeps_the_labs_that_a_handout_came_with() {
     if git::is_missing() {
         return;
     }
-    let repo = Repository::new("with-all-labs");
-    repo.generate(&["--labs", "1-5"]);
-    repo.write(handout::ORIGIN, "track = 'course'\nlabs = ['3a', '3b', '3c', '3d']\nsolved = []");
-    repo.pretend_generated();
+    let project = Project::small();
+    let repo = Repository::new("with-all-labs", project.root());
+    repo.generate(&["--labs", "3,5,kv3"]);
+    repo.write(handout::ORIGIN, "track = 'course'\nlabs = ['3a', '3b']\nsolved = []\nrelease = ''");
+    repo.commit_all(&["--amend"]);
 
     repo.update(&["--labs", "3"]);
-    for name in ["mapreduce", "shardkv"] {
+    for name in ["shardkv", "classic"] {
         assert!(repo.has(&format!("{name}/Cargo.toml")), "{name} was removed");
     }
     repo.remove();
@@ -429,7 +433,7 @@ fn the_first_build_changes_no_file() {
     if git::is_missing() {
         return;
     }
-    let repo = Repository::new("handout");
+    let repo = Repository::new("handout", handout::root().unwrap());
     repo.generate(&[]);
 
     // As a build does, this writes a `Cargo.lock` that fits.
@@ -437,6 +441,14 @@ fn the_first_build_changes_no_file() {
     run(cargo.args(["update", "--workspace", "--offline"]).current_dir(&repo.folder));
     assert_eq!(repo.git(&["status", "--short"]), "");
     repo.remove();
+}
+
+#[test]
+fn a_handout_limits_the_memory_of_a_run() {
+    for (_, plan) in crate::plans::plans() {
+        let config = plan.files[Path::new(".cargo/config.toml")].text();
+        assert!(config.contains("\nLAB_MEMORY_MB = \"1024\"\n"), "{config}");
+    }
 }
 
 /// An editor passes cargo a runner of its own, and cargo refuses a second one.

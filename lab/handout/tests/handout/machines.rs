@@ -8,6 +8,7 @@ use std::process::Command;
 use handout::{Asked, Plan, Track};
 
 use crate::git;
+use crate::project::{Project, handout_in};
 
 fn empty_folder(name: &str) -> PathBuf {
     let folder = rig::temporary_folder().join(name);
@@ -94,7 +95,9 @@ fn the_commit_of_a_handout_ignores_personal_settings() {
     handout::write([("config", &*settings), ("ignore", "Cargo.lock\n.cargo/\n")], &home).unwrap();
 
     let out = home.join("labs");
-    let mut command = git::isolated(rig::program("handout"));
+    let project = Project::small();
+    succeed(git::isolated("git").args(["init", "--quiet"]).current_dir(project.root()));
+    let mut command = handout_in(&project.root());
     command.args(["--labs", "2", "--out"]).arg(&out).env("GIT_CONFIG_GLOBAL", home.join("config"));
     // With this, git calls the ownership of every folder dubious: our sources, and the handout.
     succeed(command.env("GIT_TEST_ASSUME_DIFFERENT_OWNER", "1"));
@@ -105,8 +108,6 @@ fn the_commit_of_a_handout_ignores_personal_settings() {
 
     let log = ["log", "--format=%ae", "main"];
     assert_eq!(succeed(git::isolated("git").args(log).current_dir(&out)), "labs@localhost\n");
-    let cargo_config = fs::read_to_string(out.join(".cargo/config.toml")).unwrap();
-    assert!(cargo_config.contains("\nLAB_MEMORY_MB = \"1024\"\n"), "{cargo_config}");
     fs::remove_dir_all(home).unwrap();
 }
 

@@ -6,5 +6,6 @@ mod learner;
 mod machines;
 mod pages;
 mod plans;
+mod project;
 mod selection;
 mod strays;

@@ -36,12 +36,14 @@ fn has_module(plan: &Plan, parent: &Path, name: &str) -> bool {
 #[test]
 fn a_handout_has_the_modules_that_it_declares() {
     let solved = Track::ALL.map(|track| (track, plan(track, ALL_PARTS, Some(ALL_PARTS))));
-    for (track, plan) in plans().chain(solved) {
+    let mut all = Vec::from_iter(plans());
+    all.extend(solved.iter().map(|(track, plan)| (*track, plan)));
+    for (track, plan) in all {
         let mut missing = Vec::new();
         let mut checked = 0;
-        for (path, source) in texts(&plan, "rs") {
+        for (path, source) in texts(plan, "rs") {
             for name in declared_modules(source) {
-                if !has_module(&plan, path, name) {
+                if !has_module(plan, path, name) {
                     missing.push(format!("{} declares {name}", path.display()));
                 }
                 checked += 1;
@@ -111,10 +113,10 @@ fn can_make(plan: &Plan, goal: &str) -> bool {
 fn documents_name_no_command_and_no_file_that_the_handout_lacks() {
     for (track, plan) in plans() {
         let mut missing = BTreeSet::new();
-        for (path, page) in texts(&plan, "md") {
+        for (path, page) in texts(plan, "md") {
             let after_prompts = page.lines().filter_map(|line| line.strip_prefix("$ "));
             for quoted in enclosed(page, '`', '`').chain(after_prompts) {
-                if names_something_missing(&plan, quoted) {
+                if names_something_missing(plan, quoted) {
                     missing.insert((path, quoted));
                 }
             }
@@ -254,9 +256,9 @@ fn the_links_of_a_handout_lead_to_its_files_and_headings() {
     for (track, plan) in plans() {
         let mut dead = Vec::new();
         let mut checked = 0;
-        for (path, page) in texts(&plan, "md") {
+        for (path, page) in texts(plan, "md") {
             for link in local_links(page) {
-                if !has_link_target(&plan, path, link) {
+                if !has_link_target(plan, path, link) {
                     dead.push(format!("{}: {link}", path.display()));
                 }
                 checked += 1;

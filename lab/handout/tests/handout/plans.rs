@@ -1,6 +1,7 @@
 //! Makes handouts in memory, and searches their files.
 
 use std::path::Path;
+use std::sync::LazyLock;
 
 use handout::{Asked, Plan, Track, names, root};
 
@@ -12,10 +13,13 @@ pub fn plan(track: Track, labs: &str, solved: Option<&str>) -> Plan {
     Plan::new(&root, Asked { track, labs, solved }).unwrap()
 }
 
-/// The largest and the smallest handout of each track.
-pub fn plans() -> impl Iterator<Item = (Track, Plan)> {
-    let both = |track| ["1-5c,kv3", "4"].map(|labs| (track, plan(track, labs, None)));
-    Track::ALL.into_iter().flat_map(both)
+/// The largest and the smallest handout of each track. All tests share them.
+pub fn plans() -> impl Iterator<Item = (Track, &'static Plan)> {
+    static PLANS: LazyLock<Vec<(Track, Plan)>> = LazyLock::new(|| {
+        let both = |track| ["1-5c,kv3", "4"].map(|labs| (track, plan(track, labs, None)));
+        Track::ALL.into_iter().flat_map(both).collect()
+    });
+    PLANS.iter().map(|(track, plan)| (*track, plan))
 }
 
 /// Whether the handout has this file or folder.

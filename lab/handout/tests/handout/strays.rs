@@ -7,8 +7,7 @@ use handout::Track;
 
 use crate::git;
 use crate::plans::plan;
-
-const LIST: &str = "lab/handout/data/files.txt";
+use crate::project::{CHOSEN, Project, handout_in};
 
 /// What editors, merge tools and people leave beside the sources.
 const STRAYS: [&str; 7] = [
@@ -28,26 +27,22 @@ const ADDITIONS: [(&str, &str); 3] = [
     ("docs/labs/syllabus.md", "# Syllabus\n"),
 ];
 
-/// Copies the project to `copy`, and adds the strays and the staff's additions.
-fn write_untidy_project(copy: &Path) {
-    let root = handout::root().unwrap();
-    let read = |name: String| (name.clone(), handout::read_source(&root, &name).unwrap());
-    handout::write(handout::tracked(&root).unwrap().into_iter().map(read), copy).unwrap();
-
-    handout::write(STRAYS.map(|name| (name, "mod lock;\n")), copy).unwrap();
-    handout::write(ADDITIONS, copy).unwrap();
+/// A copy of our project, with the strays and the staff's additions.
+fn untidy_project() -> Project {
+    let project = Project::copy_of_ours();
+    handout::write(STRAYS.map(|name| (name, "mod lock;\n")), &project.root()).unwrap();
+    handout::write(ADDITIONS, &project.root()).unwrap();
     for (file, line) in
-        [("kvsrv/tests/lab/extra/mod.rs", "mod ours;\n"), (LIST, "docs/labs/syllabus.md\n")]
+        [("kvsrv/tests/lab/extra/mod.rs", "mod ours;\n"), (CHOSEN, "docs/labs/syllabus.md\n")]
     {
-        let path = copy.join(file);
-        fs::write(&path, fs::read_to_string(&path).unwrap() + line).unwrap();
+        project.write(file, &(project.read(file) + line));
     }
+    project
 }
 
 /// Runs `cargo handout` in `project`, and checks what it has written to `labs` and printed.
 fn assert_ships_only_the_chosen(project: &Path, options: &[&str], labs: &Path) {
-    let mut command = git::isolated(rig::program("handout"));
-    let output = command.current_dir(project).args(options).arg(labs).output().unwrap();
+    let output = handout_in(project).args(options).arg(labs).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 
     let printed = String::from_utf8_lossy(&output.stdout);
@@ -64,10 +59,9 @@ fn assert_ships_only_the_chosen(project: &Path, options: &[&str], labs: &Path) {
 
 #[test]
 fn stray_files_are_named_and_left_out() {
-    let folder = tempfile::tempdir().unwrap();
-    let project = folder.path().join("project");
-    let labs = folder.path().join("labs");
-    write_untidy_project(&project);
+    let untidy = untidy_project();
+    let project = untidy.root();
+    let labs = untidy.beside("labs");
     assert_ships_only_the_chosen(&project, &["--labs", "2", "--out"], &labs);
 
     // Adding everything to git is no choice either.
@@ -94,7 +88,7 @@ fn every_committed_file_of_a_handout_is_chosen() {
         for solved in [None, Some(all)] {
             let mut unchosen = plan(track, all, solved).remove_unchosen(&root).unwrap();
             unchosen.retain(|path| committed.lines().any(|line| path == Path::new(line)));
-            assert!(unchosen.is_empty(), "add these to {LIST}, or drop them: {unchosen:?}");
+            assert!(unchosen.is_empty(), "add these to {CHOSEN}, or drop them: {unchosen:?}");
         }
     }
 }
@@ -102,8 +96,8 @@ fn every_committed_file_of_a_handout_is_chosen() {
 #[test]
 fn every_listed_file_exists() {
     let root = handout::root().unwrap();
-    let list = fs::read_to_string(root.join(LIST)).unwrap();
+    let list = fs::read_to_string(root.join(CHOSEN)).unwrap();
     for path in list.lines().filter(|line| !line.starts_with('#')) {
-        assert!(root.join(path).is_file(), "remove {path} from {LIST}");
+        assert!(root.join(path).is_file(), "remove {path} from {CHOSEN}");
     }
 }

@@ -134,10 +134,6 @@ fn classify(name: &str, entry: &Entry, handout: &Plan, received: &Received) -> F
     if name == "Cargo.lock" {
         return FileKind::Given;
     }
-    // Some handouts of release 0.2.0 have this file instead of a Makefile, and an update keeps it.
-    if name == "GNUmakefile" {
-        return FileKind::Given;
-    }
     // The records of how a handout was made are not part of the grader's own handout.
     if name == handout::ORIGIN || name == handout::CHECKSUMS {
         return FileKind::Given;
