@@ -1,20 +1,22 @@
 //! Runs `grading/gradescope/run_autograder` in a temporary folder that is laid out as on
 //! Gradescope: the grader is in `source`, the student's files in `submission`, and the grade goes
-//! to `results`.
+//! to `results`. The last tests are about `pack`, which makes the archive that becomes `source`.
 //!
 //! In the term file of a [`Course`], the deadline is the end of 15 January 2040, and students have
 //! 3 late days.
 
+use std::fs::File;
+use std::os::unix::fs::MetadataExt as _;
 use std::process::Output;
 use std::time::Duration;
 
-use runner::{TestOptions, lab_test};
-
 use runner::cargo_paths::{package_folder, program};
+use runner::{TestOptions, lab_test};
+use zip::ZipArchive;
 
 use crate::course::{Course, SERVER};
-use crate::environment::isolated;
-use crate::text;
+use crate::environment::{has_git, isolated};
+use crate::{checkout, command, text};
 
 /// Fills the folder `source`, with a wrapper that runs the grader without building the submission.
 fn install_read_only_grader(course: &Course) {
@@ -32,10 +34,10 @@ for word in "$@"; do
     *) words+=("$word") ;;
     esac
 done
-cd '{package}'
+cd '{checkout}'
 exec '{grader}' "${{words[@]}}" --read-only
 "#,
-        package = package_folder().display(),
+        checkout = course.checkout().display(),
         grader = program("staff").display(),
     );
     course.write_script("source/labs/target/debug/staff", &wrapper);
@@ -77,6 +79,21 @@ fn the_autograder_of_gradescope_knows_the_time() {
     assert!(run_autograder(&course).contains("5 days late, 2 more than the 3 late days"));
 }
 
+/// Gradescope discards `needs-a-look.txt`, so only the student can notice this.
+#[test]
+fn the_result_says_that_the_handout_is_of_another_release() {
+    let course = Course::new();
+    hand_out(&course, "--out");
+    course.write(&format!("submission/{SERVER}"), "work");
+    let origin = course.read(&format!("labs/{}", handout::ORIGIN));
+    course.write(&format!("submission/{}", handout::ORIGIN), origin);
+    install_read_only_grader(&course);
+    assert!(!run_autograder(&course).contains("another release"));
+
+    correct_the_test(&course);
+    assert!(run_autograder(&course).contains("Your handout is of another release"));
+}
+
 /// Correct lab tests that take real time, for the grader to run.
 mod slow {
     use super::*;
@@ -108,7 +125,7 @@ fn install_grader_without_time(course: &Course) {
     let wrapper = format!(
         r#"#!/bin/bash
 points=$PWD/../grade.toml out=${{!#}}
-cd '{package}'
+cd '{checkout}'
 '{grader}' grade --points "$points" --binary '{}' --sandbox none --jobs 1 --out "$out" &
 until grep -qs 'runs passed' "$out"/binary/runs/1/results.json; do
     kill -0 $! || exit 2
@@ -119,7 +136,7 @@ wait
 exit 124
 "#,
         this.display(),
-        package = package_folder().display(),
+        checkout = course.checkout().display(),
         grader = program("staff").display(),
     );
     course.write_script("source/labs/target/debug/staff", &wrapper);
@@ -147,4 +164,79 @@ fn there_is_no_score_until_every_test_has_run() {
     let output = run_script(&course);
     assert!(!output.status.success() && text(&output).contains("Not graded"), "{}", text(&output));
     assert!(!course.path("results/results.json").exists());
+}
+
+/// Writes the class's handout to the folder `labs`, with `--out` or `--update`.
+fn hand_out(course: &Course, mode: &str) {
+    let mut handout = command(&["handout", "--labs", "2", mode]);
+    let output = handout.arg(course.path("labs")).current_dir(course.checkout()).output().unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+}
+
+const CORRECTED_TEST: &str = "fn corrected_put_2() {}\n";
+
+fn correct_the_test(course: &Course) {
+    handout::write([(checkout::TEST, CORRECTED_TEST)], &course.checkout()).unwrap();
+}
+
+fn commit(course: &Course) {
+    let line = "git init --quiet && git add --all && \
+                git -c user.name=a -c user.email=a@localhost commit --quiet --message=x";
+    let status = isolated("sh").args(["-c", line]).current_dir(course.checkout()).status();
+    assert!(status.unwrap().success());
+}
+
+/// Runs `pack`, and returns what it has printed and the archive, if there is one.
+fn pack(course: &Course) -> (String, Option<ZipArchive<File>>) {
+    let mut script = isolated(package_folder().join("../gradescope/pack"));
+    script.args(["labs", "grade.toml", "key", "term.toml"].map(|name| course.path(name)));
+    let output =
+        script.env("STAFF", program("staff")).current_dir(course.checkout()).output().unwrap();
+
+    let archive = File::open(course.checkout().join("autograder.zip")).ok();
+    assert_eq!(archive.is_some(), output.status.success(), "{}", text(&output));
+    if let Some(file) = &archive {
+        assert_eq!(file.metadata().unwrap().mode() & 0o077, 0, "others can read the key");
+    }
+    (text(&output), archive.map(|file| ZipArchive::new(file).unwrap()))
+}
+
+#[test]
+fn an_archive_has_the_tests_that_the_class_has() {
+    let has_zip = isolated("sh").args(["-c", "zip -v && unzip -v"]).output().unwrap().status;
+    if !has_zip.success() {
+        return println!("SKIPPED: zip or unzip is not installed");
+    }
+    if !has_git() {
+        return;
+    }
+    let assert_refused = |course: &Course| {
+        let (printed, archive) = pack(course);
+        assert!(archive.is_none() && printed.contains("has other tests"), "{printed}");
+    };
+
+    let course = Course::new();
+    course.write("key", "0123456789abcdef");
+    commit(&course);
+    hand_out(&course, "--out");
+    assert!(pack(&course).1.is_some());
+
+    // The class has a correction that is not committed. The earlier archive does not stay either.
+    correct_the_test(&course);
+    hand_out(&course, "--update");
+    assert_refused(&course);
+
+    commit(&course);
+    let mut archive = pack(&course).1.unwrap();
+    let test = archive.by_name(&format!("labs/{}", checkout::TEST)).unwrap();
+    assert_eq!(std::io::read_to_string(test).unwrap(), CORRECTED_TEST);
+    for name in ["setup.sh", "run_autograder", "grade.toml", "key", "term.toml"] {
+        assert!(archive.by_name(name).is_ok(), "{name} is missing");
+    }
+
+    // A correction is committed, but the class has not got it.
+    handout::write([(checkout::TEST, "fn stricter_put_2() {}\n")], &course.checkout()).unwrap();
+    std::fs::remove_file(course.checkout().join("autograder.zip")).unwrap();
+    commit(&course);
+    assert_refused(&course);
 }

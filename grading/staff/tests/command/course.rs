@@ -18,7 +18,7 @@ use std::process::Command;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{command, text};
+use crate::{checkout, command, text};
 
 /// The file in which the students of these tests work.
 pub const SERVER: &str = "kvsrv/src/server.rs";
@@ -53,11 +53,20 @@ impl Outcome {
 /// end of 15 January 2040. Results go to `out`.
 pub struct Course {
     folder: TempDir,
+    /// The tiny checkout in which the grader runs; `None` for this repository.
+    checkout: Option<TempDir>,
 }
 
 impl Course {
     pub fn new() -> Course {
-        let course = Course { folder: TempDir::new().unwrap() };
+        let folder = TempDir::new().unwrap();
+        checkout::write(folder.path(), &checkout::LAB_2);
+        Course { checkout: Some(folder), ..Course::with_our_labs() }
+    }
+
+    /// A course with the handouts of this repository, which make each command far slower.
+    pub fn with_our_labs() -> Course {
+        let course = Course { folder: TempDir::new().unwrap(), checkout: None };
         course.write("grade.toml", points("Lab 2: Server"));
         course.write_term("");
         course
@@ -79,6 +88,14 @@ impl Course {
 
     pub fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
+    }
+
+    /// The root of the checkout in which the grader runs.
+    pub fn checkout(&self) -> PathBuf {
+        match &self.checkout {
+            Some(folder) => folder.path().to_owned(),
+            None => handout::root().unwrap(),
+        }
     }
 
     /// The URL from which git clones a folder.
@@ -118,6 +135,7 @@ impl Course {
     /// `lab grade` with these words. `@/x` is the path of `x`, and `@/x/*` those of its entries.
     pub fn command(&self, words: &str) -> Command {
         let mut command = command(&["grade"]);
+        command.current_dir(self.checkout());
         for word in words.split_whitespace() {
             match word.strip_circumfix("@/", "/*") {
                 Some(folder) => command.args(entries(&self.path(folder))),

@@ -10,6 +10,8 @@ mod autograder;
 #[cfg(target_os = "linux")]
 mod cheats;
 #[cfg(unix)]
+mod checkout;
+#[cfg(unix)]
 mod course;
 #[cfg(unix)]
 mod earlier;

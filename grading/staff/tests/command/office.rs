@@ -11,18 +11,7 @@ use serde_json::Value;
 
 use crate::course::{Course, SERVER};
 use crate::environment::isolated;
-use crate::text;
-
-const HANDOUT: &str =
-    "common = []\n[[layer]]\nwhen = 'all'\nkeep = ['Cargo.toml']\neditable = ['kvsrv/src/']\n";
-
-const LABS: &str = r#"{"suites": [], "labs": [
-    {"lab": "2", "crate": "kvsrv", "guide": "guide.md",
-     "parts": [{"part": "2", "title": "a server"}]}
-]}"#;
-
-const MANIFEST: &str =
-    "[workspace]\nmembers = []\ndependencies = {}\n[workspace.package]\nversion = \"0.1.0\"\n";
+use crate::{checkout, text};
 
 const CARGO: &str =
     "#!/bin/sh\nprintf 'error: x\\n --> kvsrv/src/server.rs:1:1\\n' >&2\nexit 101\n";
@@ -40,12 +29,7 @@ pub struct Office {
 impl Office {
     pub fn new() -> Office {
         let files = Course::new();
-        files.write("lab/handout/data/handout.toml", HANDOUT);
-        files.write("lab/labs.json", LABS);
-        files.write("guide.md", "");
-        files.write("Cargo.toml", MANIFEST);
-        files.write("Cargo.lock", "");
-        files.write(SERVER, "// to do\n");
+        checkout::write(&files.path(""), &[(SERVER, "// to do\n")]);
         files.write(".gitignore", "/target\n/results\n/fresh\n/inbox\n");
         files.write("target/grade-checked", "");
         files.write_script("target/cargo", CARGO);

@@ -188,7 +188,7 @@ fn a_failed_commit_is_listed_if_it_is_newer_and_could_have_won() {
 
 #[test]
 fn losing_points_with_an_own_version_of_a_solved_lab_is_listed() {
-    let course = Course::new();
+    let course = Course::with_our_labs();
     course.write("grade.toml", shipped_grade_file("kvraft.toml"));
     let solved = include_str!("../../../../solutions/raft/src/raft.rs").replace("    ", "\t");
     let students = [

@@ -7,7 +7,7 @@ use crate::{command, text};
 
 #[test]
 fn students_with_a_handout_of_another_release_are_listed() {
-    let course = Course::new();
+    let course = Course::with_our_labs();
     // The handout has more labs than the grader's, which makes it no other release.
     let mut handout = command(&["handout", "--labs", "2-4", "--out"]);
     let output = handout.arg(course.path("labs")).output().unwrap();
@@ -18,7 +18,7 @@ fn students_with_a_handout_of_another_release_are_listed() {
     for (name, origin) in [
         ("ada", origin.clone()),
         ("bob", format!("{options}release = '0.3.0-00000000'")),
-        ("cid", options.to_owned()),
+        ("cid", format!("{options}release = '0.3.0-11111111'")),
         ("dan", "no record".to_owned()),
     ] {
         course.write(&format!("in/{name}/{SERVER}"), "work");
@@ -29,9 +29,17 @@ fn students_with_a_handout_of_another_release_are_listed() {
     let assert_listed = || {
         let list = course.needs_a_look();
         let remarks: Vec<&str> = list.lines().filter(|line| line.contains("of release")).collect();
-        let [unnamed, named] = remarks[..] else { panic!("{list}") };
-        assert!(unnamed.contains("release 0.2.0,") && unnamed.contains(": cid."), "{unnamed}");
-        assert!(named.contains("release 0.3.0-00000000,") && named.contains(": bob."), "{named}");
+        let [first, second] = remarks[..] else { panic!("{list}") };
+        assert!(first.contains("release 0.3.0-00000000,") && first.contains(": bob."), "{first}");
+        assert!(
+            second.contains("release 0.3.0-11111111,") && second.contains(": cid."),
+            "{second}"
+        );
+
+        for name in ["ada", "bob", "cid", "dan", "eve"] {
+            let page = course.read(&format!("out/{name}/index.html"));
+            assert_eq!(page.contains("another release"), ["bob", "cid"].contains(&name), "{page}");
+        }
     };
     course.grade("");
     assert_listed();

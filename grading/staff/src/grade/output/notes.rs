@@ -13,6 +13,11 @@ pub const CHANGED_BY_TERM: &str = "The term file has changed this result.";
 pub const OPTIONAL_FILES: &str =
     "The handout supplies these files, which you did not have to change";
 
+/// What a student reads about a handout of another release. The staff get one remark for the class.
+pub const OTHER_HANDOUT: &str = "Your handout is of another release than the grader, so you were \
+    graded with other tests or given code than you have. If you have all corrections of the \
+    handout, tell the staff.";
+
 /// A note with advice for the staff, which continues the sentence "To settle this, …".
 pub fn with_advice(note: &str, advice: &str) -> String {
     format!("{note}{ADVICE}{advice}.")

@@ -79,7 +79,7 @@ impl Lab {
     /// A course with this grade file, under the title that the term file expects.
     fn course(&self) -> Course {
         let settings = self.grade_file.text().replace("title = ", "# ");
-        let course = Course::new();
+        let course = Course::with_our_labs();
         course.write("grade.toml", format!("title = 'Lab 2: Server'\n{settings}"));
         course
     }

@@ -283,7 +283,9 @@ impl Report {
 
     /// The notes as the student sees them, a line each.
     fn notes_for_student(&self) -> String {
-        let all = self.all_notes().chain([&self.by_hand]).filter(|note| !note.is_empty());
+        let other_handout = if self.has_other_handout { notes::OTHER_HANDOUT } else { "" };
+        let all = self.all_notes().map(String::as_str).chain([other_handout, &self.by_hand]);
+        let all = all.filter(|note| !note.is_empty());
         all.map(|note| format!("Note: {}\n", notes::for_student(note).replace('\n', " "))).collect()
     }
 
