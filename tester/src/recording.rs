@@ -99,7 +99,7 @@ impl Contradiction {
 
 impl From<Contradiction> for Highlight {
     fn from(found: Contradiction) -> Highlight {
-        Highlight { marked: found.ops, focus: found.at, text: found.text }
+        Highlight { marked: found.ops, focus: found.at, text: found.text, conclusion: Vec::new() }
     }
 }
 

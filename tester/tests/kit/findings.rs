@@ -154,6 +154,32 @@ fn the_history_of_any_service_gets_a_story() {
     assert_contains(wrong, "returns 3; this ");
 }
 
+#[test]
+fn the_story_of_a_history_ends_with_the_state_in_which_the_answer_is_illegal() {
+    let failed = failure_of("illegal_in_state", || {
+        let history = History::new(&idle_cluster(1), Largest);
+        record_call(&history, 7, 7);
+        record_call(&history, 3, 3);
+        history.check();
+    });
+
+    let [.., stuck, state] = &failed.story[..] else { panic!("{:#?}", failed.story) };
+    assert_contains(stuck, "No order gets past [");
+    assert_contains(stuck, "client 1: 3");
+    assert_contains(state, "illegal in state 7, after 1 of 2 operations");
+}
+
+#[test]
+fn the_checker_is_quoted_even_if_the_first_answer_is_wrong() {
+    let failed = failure_of("illegal_at_once", || {
+        let history = History::new(&idle_cluster(1), Largest);
+        record_call(&history, 2, 1);
+        history.check();
+    });
+
+    assert_contains(&failed.story.join("\n"), "One operation cannot be explained");
+}
+
 /// The clerk has a client for each group. It loses the reply of one, and turns to the other.
 #[test]
 fn under_plain_cargo_test_the_story_comes_first_and_names_both_groups() {

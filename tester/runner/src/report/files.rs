@@ -58,12 +58,17 @@ pub(super) fn write_files(case: Case<'_>, outcome: &Outcome) -> Files {
     let contradiction_at = artifacts.iter().find_map(|written| written.result.as_ref().ok()?.focus);
     let trace_until = if outcome.run.has_finding() { None } else { contradiction_at };
 
+    let highlights = artifacts.iter().filter_map(|written| written.result.as_ref().ok());
+    let conclusions: Vec<String> =
+        highlights.flat_map(|highlight| highlight.conclusion.clone()).collect();
+
     let writer = FolderWriter { case, first_run: outcome, folder, lines: Vec::new() };
     let mut files = match trace(case, outcome, folder, trace_until) {
         Ok(Some(traced)) => writer.finish_with_trace(artifacts, traced),
         Ok(None) => writer.finish_without_trace(artifacts, None),
         Err(error) => writer.finish_without_trace(artifacts, Some(error)),
     };
+    files.explanation.lines.extend(conclusions);
 
     // The test's harness may have more to tell, such as the calls of a service.
     files.explanation.lines.extend(run_sequel(case, outcome, folder, contradiction_at));

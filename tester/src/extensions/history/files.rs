@@ -59,13 +59,27 @@ where
                 contradiction.as_ref().map(|contradiction| contradiction.text.as_str());
             std::fs::write(path, describe_history(&log.model, &operations, explanation))?;
 
+            let conclusion = explanation.map(checkers_finding).unwrap_or_default();
             let highlight = contradiction.map(Highlight::from).unwrap_or_default();
             if !highlight.marked.is_empty() {
                 found.get_or_init(|| highlight.clone());
             }
-            Ok(Some(highlight))
+            Ok(Some(Highlight { conclusion, ..highlight }))
         });
     }
+}
+
+/// The end of the checker's `explanation`, which names the answer that no order gets past, and the
+/// states of the model in which that answer is illegal. A story knows nothing of these states.
+///
+/// The explanation lacks that part if no operation at all can come first, and is then given whole.
+fn checkers_finding(explanation: &str) -> Vec<String> {
+    let lines: Vec<&str> = explanation.lines().collect();
+    let start = lines.iter().position(|line| line.starts_with("No order")).unwrap_or(0);
+
+    let mut finding = vec!["the checker finds, with times in nanoseconds:".to_owned()];
+    finding.extend(lines[start..].iter().map(|line| format!("  {line}")));
+    finding
 }
 
 /// An operation as a line of the file from which the HTML page is drawn.
