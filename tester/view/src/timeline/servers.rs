@@ -157,6 +157,19 @@ impl Timeline {
         self.last_marker(lane, time, &[MarkerKind::Start]).map(|start| start.time)
     }
 
+    /// The crash or the shutdown that precedes a server's last start up to `time`. Several events
+    /// may have the same time, so this goes by their order: a test can start a server and shut it
+    /// down in one instant.
+    pub(crate) fn stop_before_last_start(&self, lane: Lane, time: Nanos) -> Option<&Marker> {
+        use MarkerKind::{Crash, ShutDown, Start};
+
+        let latest_first = self.markers.iter().rev();
+        latest_first
+            .filter(|marker| marker.lane == Some(lane) && marker.time <= time)
+            .skip_while(|marker| marker.kind != Start)
+            .find(|marker| matches!(marker.kind, Crash | ShutDown))
+    }
+
     /// When and how a server has stopped, if it does not run at `time`. [`MarkerKind::Start`] means
     /// that it has been started again, but has yet to show a new state.
     pub(crate) fn outage(&self, lane: Lane, time: Nanos) -> Option<&Marker> {

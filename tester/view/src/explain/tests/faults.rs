@@ -1,7 +1,7 @@
 //! How a story tells of what the test has injected: faults, stalled tasks and dropped replies. Each
 //! run fails at `END`, which is second 10.
 
-use events::Fault;
+use events::{Cluster, Fault};
 
 use super::{END, Report, explain, explain_failure, explain_finding, one_step};
 use crate::Run;
@@ -148,4 +148,24 @@ fn a_crash_that_the_check_tells_is_not_told_again() {
 
     assert_eq!(crashes_with("S0 appends an entry"), 1);
     assert_eq!(crashes_with("S0 crashes before it can commit"), 1);
+}
+
+#[test]
+fn a_server_that_is_shut_down_as_soon_as_it_starts_has_not_restarted() {
+    let mut trace = Trace::with_servers(3);
+    trace.start(2 * SECOND, S0);
+    trace.add(2 * SECOND, Cluster::ShutDown { node: trace.name(S0) });
+
+    let report = explain_finding(&trace, &[S0]);
+    report.assert_step("S0 is shut down, and stays down");
+    report.assert_omits("restarts");
+}
+
+#[test]
+fn a_restart_names_the_stop_before_it_and_not_the_one_right_after() {
+    let mut trace = Trace::with_servers(3);
+    trace.restart(2 * SECOND, S0);
+    trace.add(2 * SECOND, Cluster::ShutDown { node: trace.name(S0) });
+
+    explain_finding(&trace, &[S0]).assert_mentions("S0 restarts after a crash");
 }
