@@ -54,6 +54,17 @@ impl Clerk {
         crate::spawn(move || (clerk.read(&key, ANSWER_TIME), run_time()))
     }
 
+    /// The call that adds `letter` to a key that holds `before`, as a report shows it.
+    pub(super) fn describe_write(&self, key: &str, before: &str, letter: char) -> String {
+        // Keys that fill the log are long, so the description cuts them short.
+        match self {
+            Clerk::Versioned(_) => {
+                format!("Put({key:.20}, \"{before}{letter}\", version {})", before.len())
+            }
+            Clerk::Append(_) => format!("Append({key:.20}, \"{letter}\")"),
+        }
+    }
+
     /// Begins to add `letter` to a key that holds `before`. The call times out after `limit`.
     pub(super) fn start_write(
         &self,
@@ -64,11 +75,7 @@ impl Clerk {
     ) -> Write {
         let value = format!("{before}{letter}");
         let version = Version::new(before.len() as u64);
-        // Keys that fill the log are long, so the description cuts them short.
-        let call = match self {
-            Clerk::Versioned(_) => format!("Put({key:.20}, {value:?}, version {version})"),
-            Clerk::Append(_) => format!("Append({key:.20}, \"{letter}\")"),
-        };
+        let call = self.describe_write(key, before, letter);
 
         let deadline = labrt::now() + limit;
         let began = run_time();

@@ -69,6 +69,15 @@ impl Outcome {
             SUCCEEDS
         })
     }
+
+    /// The first write in `expected` that the value lacks, apart from the one of `letter`. It is
+    /// given as the value that it had to find, and its own letter.
+    fn other_missing_write<'a>(&self, letter: char, expected: &'a str) -> Option<(&'a str, char)> {
+        let (position, missing) = expected
+            .char_indices()
+            .find(|&(_, written)| written != letter && !self.found.contains(written))?;
+        Some((&expected[..position], missing))
+    }
 }
 
 /// A guess at why a write has gone wrong.
@@ -102,13 +111,21 @@ impl Scenarios {
     /// Checks a write that has no competitor, after which its key must hold `expected`.
     pub(super) fn check_write(&mut self, write: Write, expected: &str, hint: Hint) {
         let letter = write.letter;
+        let key = write.key.clone();
         let is_versioned = self.is_versioned();
         let outcome = self.finish(write);
         let Some(rule) = outcome.broken_rule(letter, expected, is_versioned) else { return };
 
+        // The call and the Get may agree with each other, while another write is missing.
+        let mut observed = outcome.observed.clone();
+        if let Some((before, missing)) = outcome.other_missing_write(letter, expected) {
+            let missing_write = self.observer().describe_write(&key, before, missing);
+            observed += &format!(", which does not reflect {missing_write}");
+        }
+
         // After an error that claims nothing, the write may or may not have taken effect.
         let is_value_possible = outcome.found == expected || !outcome.found.contains(letter);
-        let mut finding = Finding::new(rule, outcome.observed);
+        let mut finding = Finding::new(rule, observed);
         if !self.is_answer(outcome.result) && is_value_possible {
             finding = finding.not_safety();
         }
@@ -233,4 +250,23 @@ impl Scenarios {
 /// Describes the result of [`Clerk::read`], which is the same for an absent key and an empty value.
 fn outcome_of_get(found: &str) -> String {
     if found.is_empty() { "finds nothing".to_owned() } else { format!("returns {found:?}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_write_is_named_unless_it_is_the_one_that_was_checked() {
+        let missing_from = |found: &str| {
+            let found = found.to_owned();
+            let outcome = Outcome { result: Ok(()), found, observed: String::new() };
+            outcome.other_missing_write('b', "abc")
+        };
+
+        assert_eq!(missing_from("ab"), Some(("ab", 'c')));
+        assert_eq!(missing_from(""), Some(("", 'a')));
+        assert_eq!(missing_from("ac"), None);
+        assert_eq!(missing_from("abcb"), None);
+    }
 }
