@@ -213,7 +213,9 @@ impl OwnerHistory {
             "the move has begun but never ended: why did its controller, or the next one, stop?"
         } else if self.restarted_from_log_at.is_some() {
             "a restarted server replays its log only once a new entry is committed: does a handler \
-             answer ErrWrongGroup without `submit`? If not, was the shard installed and kept?"
+             answer ErrWrongGroup without `submit`? Does its state machine begin in the same \
+             state as on its first start, with the same shards? If so, was the shard installed and \
+             kept?"
         } else if self.has_served {
             "the group has served this shard, and no move of it has begun since: can a request for \
              another shard, or a late one, make the group reject it? Does the controller freeze a \
