@@ -1,5 +1,6 @@
 //! Tests of the rig itself: ports, retries, clean-up, and the report of a failure.
 
+mod browsers;
 mod children;
 mod paths;
 

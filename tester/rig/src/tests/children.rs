@@ -8,6 +8,7 @@ use std::net::TcpListener;
 use std::process::Command;
 
 use super::TIMEOUT;
+use crate::browser::Browser;
 use crate::{Servers, this_test};
 
 /// The environment variable that tells [`as_a_server`] where to listen.
@@ -15,6 +16,9 @@ const ADDRESS_VARIABLE: &str = "RIG_ADDRESS";
 
 /// The environment variable with the shell script that [`as_a_failing_test`] runs as its server.
 const SCRIPT_VARIABLE: &str = "RIG_SCRIPT";
+
+/// The environment variable that tells [`as_a_test_of_pages`] to run.
+const BROWSER_VARIABLE: &str = "RIG_BROWSER";
 
 /// Starts server `id` at its reserved address.
 pub(super) fn spawn_server(servers: &Servers, id: usize) {
@@ -45,4 +49,23 @@ fn as_a_failing_test() {
     Servers::start("rig", TIMEOUT, |servers| {
         servers.spawn(1, Command::new("sh").args(["-c", &script]))
     });
+}
+
+/// The command for a test program that exits with one idle browser and one in use.
+pub(super) fn test_of_pages() -> Command {
+    let mut command = this_test("tests::children::as_a_test_of_pages");
+    command.env(BROWSER_VARIABLE, "yes");
+    command
+}
+
+/// The `main` function of that program.
+#[test]
+fn as_a_test_of_pages() {
+    if std::env::var_os(BROWSER_VARIABLE).is_none() {
+        return;
+    }
+    let in_use = Browser::start().unwrap();
+    drop(Browser::start().unwrap());
+    println!("profiles: {}", super::browsers::profiles_of(std::process::id()));
+    std::mem::forget(in_use);
 }
