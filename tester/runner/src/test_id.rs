@@ -59,8 +59,8 @@ impl TestId {
         self.package
     }
 
-    /// Whether a stored file means this test by `name`. Up to release 0.1.12, a test was stored
-    /// under the name of its helper.
+    /// Whether a saved schedule of faults means this test by `name`. Those that were saved up to
+    /// release 0.1.12 have the name of the test's helper.
     pub(crate) fn is_stored_as(&self, name: &str) -> bool {
         name == self.name() || name == self.function
     }
