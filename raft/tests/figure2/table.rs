@@ -10,11 +10,11 @@
 use std::fs;
 use std::path::Path;
 
-const DOCUMENT: &str = include_str!("../../../../maintenance/figure-2.md");
+const DOCUMENT: &str = include_str!("../../../maintenance/figure-2.md");
 
 /// The folders with the source files that the document names, relative to this crate. Like the test
 /// folders, they are searched recursively.
-const SOURCE_FOLDERS: &[&str] = &["src"];
+const SOURCE_FOLDERS: &[&str] = &["core/src"];
 
 /// The folders with the test modules that the document names.
 const TEST_FOLDERS: &[&str] = &["tests/figure2", "tests/safety"];

@@ -19,7 +19,7 @@ use crate::show;
 #[test]
 fn the_figures_of_the_book_are_current() -> std::io::Result<()> {
     let mut played = 0;
-    for file in std::fs::read_dir("../../docs/figures/raft")? {
+    for file in std::fs::read_dir("../docs/figures/raft")? {
         goldenscript::run(&mut Figure::default(), file?.path())?;
         played += 1;
     }

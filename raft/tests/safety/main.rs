@@ -2,7 +2,7 @@
 //! the worst moments. After every step the five properties of the paper's Figure 3 are checked.
 //!
 //! One seed determines a whole run. A failure prints its seed.
-//! `LAB_SEED=n cargo test -p raft-core --test safety` runs only this seed, and `LAB_SEEDS=n` runs
+//! `LAB_SEED=n cargo test -p raft --test safety` runs only this seed, and `LAB_SEEDS=n` runs
 //! the first n seeds.
 //!
 //! The tests are in `random_orders`. Each plays runs of a `world` with a `network`, under

@@ -6,7 +6,7 @@
 //! the diff afterwards:
 //!
 //! ```console
-//! $ UPDATE_GOLDENFILES=1 cargo test -p raft-core --test scenarios
+//! $ UPDATE_GOLDENFILES=1 cargo test -p raft --test scenarios
 //! ```
 
 mod commands;
