@@ -1,7 +1,7 @@
 //! A search of our own Raft, in which every rule and every fault can be combined with every other.
 //!
 //! A [`Plan`] first takes a new group to its [`Start`] in a fixed run, the *prelude*, and searches
-//! from there. It can write a counterexample as a *scenario*: a script for raft-core's tests.
+//! from there. It can write a counterexample as a *scenario*: a script for raft's tests.
 
 use std::fmt;
 

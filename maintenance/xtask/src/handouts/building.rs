@@ -69,11 +69,7 @@ pub fn built_twice(root: &Path) -> Result<Vec<String>> {
 
 /// Builds and lists the lab tests of these parts.
 pub fn build_tests(parts: &[&'static Part]) -> Result<Vec<Test>> {
-    build_selection(&Selection::Parts(parts.to_vec()))
-}
-
-/// Builds and lists the selected tests.
-pub fn build_selection(selection: &Selection) -> Result<Vec<Test>> {
+    let selection = Selection::Parts(parts.to_vec());
     let for_sweep = true;
     let built = selection.build("dev", for_sweep)?;
     selection.tests(&built.binaries, None, for_sweep)

@@ -14,7 +14,7 @@ use handout::Plan;
 use lab::binaries::{Selection, Test};
 use lab::parts::{self, Part};
 
-use super::building::{Build, build, build_selection, build_tests};
+use super::building::{Build, build, build_tests};
 use super::runs::{check_passing, check_stub_failures};
 
 /// The list of the rules that learners write in the track of that name, with their tests.
@@ -69,24 +69,12 @@ fn check_earlier_parts(part: &Part, rules: Vec<RuleTest>) -> Result<Vec<String>>
 
 /// Builds the libraries and all tests of a part's packages, and of raft-core in the rules track.
 fn build_part(plan: &Plan, part: &Part) -> Result<Build> {
-    let mut package_sets = vec![part.packages.clone()];
+    let mut arguments = vec!["test", "--profile=dev", "--quiet", "--no-run", "--lib", "--tests"];
+    arguments.extend(part.packages.iter().flat_map(|package| ["-p", package]));
     if plan.files.contains_key(Path::new(RULES)) {
-        // raft-core is built alone, as in `rule_tests`, which would otherwise build it with other
-        // features once more.
-        package_sets.push(vec!["raft-core".to_owned()]);
+        arguments.extend(["-p", "raft-core"]);
     }
-
-    let mut all_warnings = Vec::new();
-    for packages in package_sets {
-        let mut arguments =
-            vec!["test", "--profile=dev", "--quiet", "--no-run", "--lib", "--tests"];
-        arguments.extend(packages.iter().flat_map(|package| ["-p", package]));
-        match build(&arguments)? {
-            Build::Succeeded { warnings } => all_warnings.extend(warnings),
-            failed @ Build::Failed { .. } => return Ok(failed),
-        }
-    }
-    Ok(Build::Succeeded { warnings: all_warnings })
+    build(&arguments)
 }
 
 /// The parts before `part` that its stubs could break.
@@ -111,7 +99,10 @@ struct RuleTest {
 /// Builds the tests that [`RULES`] lists. The other track has none.
 fn rule_tests(plan: &Plan) -> Result<Vec<RuleTest>> {
     let Some(list) = plan.files.get(Path::new(RULES)) else { return Ok(Vec::new()) };
-    let all = build_selection(&Selection::Packages(vec!["raft-core".to_owned()]))?;
+    let raft = Selection::Packages(vec!["raft".to_owned()]);
+    // A sweep would take only the lab tests.
+    let for_sweep = false;
+    let all = raft.tests(&raft.build("dev", for_sweep)?.binaries, None, for_sweep)?;
 
     let mut found = Vec::new();
     for row in list.text().lines().filter(|line| line.starts_with("| 3")) {
