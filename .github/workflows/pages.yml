@@ -20,7 +20,7 @@ jobs:
       - name: Rust
         run: rustup toolchain install stable --profile minimal && rustup default stable
       - name: mdBook
-        run: cargo install mdbook --version 0.5.2 --locked --debug
+        run: cargo install mdbook --version 0.5.4 --locked --debug
       - name: Book
         run: scripts/book.py build --api
       - uses: actions/upload-pages-artifact@v5
