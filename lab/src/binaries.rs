@@ -22,7 +22,7 @@ pub(crate) use built::{NO_PACKAGE, share_runs_folder, test_name};
 pub(crate) use listing::remove_repetitions;
 pub use profiles::{OPTIMISED, QUICK, profile_for};
 pub(crate) use profiles::{are_interchangeable, profile_to_repeat};
-pub(crate) use project::{at_root, packages, root};
+pub(crate) use project::{TestedCrates, at_root, packages, root};
 pub use project::{cargo, crates, workspace};
 pub use selection::Selection;
 

@@ -36,7 +36,7 @@ pub fn translate(program: &clap::Command, mut arguments: Vec<OsString>) -> Resul
         Scope::Doubtful => return Ok(arguments),
         Scope::Derived(part) => arguments.push(part.into()),
         Scope::AllCrates if is_test_command => {
-            eprintln!("looking for tests named {name} in all crates; add a part to build less");
+            eprintln!("looking for tests named {name} in many crates; add a part to build less");
         }
         Scope::AllCrates | Scope::Given => {}
     }

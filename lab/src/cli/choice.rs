@@ -15,7 +15,7 @@ use crate::options;
 #[derive(Clone, Args)]
 pub struct PartNames {
     /// A part (4c), a lab (4), a range (3a-4c), a list (3a,kv3a), all parts (all), a crate, or the
-    /// crates of the course and the labs (labs). Any other word is the name of a test, as in --test
+    /// crates of the course (labs). Any other word is the name of a test, as in --test
     #[arg(value_name = "PART")]
     names: Vec<String>,
     /// Another way to name the part

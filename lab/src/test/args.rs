@@ -26,6 +26,9 @@ pub struct TestArgs {
     /// Only this milestone of a part of lab 3 and the earlier ones, up to the first failure
     #[arg(long, value_name = "NUMBER", value_parser = number(1))]
     pub(super) milestone: Option<u64>,
+    /// Without a part: also test the crates that go beyond the course
+    #[arg(long)]
+    workspace: bool,
     /// Print the names of the selected tests instead of running them
     #[arg(long)]
     pub(super) list: bool,
@@ -99,12 +102,21 @@ impl TestArgs {
         match &self.binary {
             Some(binary) => Ok(Selection::Binary(binary.clone())),
             None if self.is_workspace() => Ok(Selection::Workspace),
+            None if self.parts.is_empty() => Selection::course(),
             None => self.parts.selection(),
         }
     }
 
+    /// Whether the user has asked for the crates beyond the course too. The endurance tests have
+    /// only one command, which covers all crates.
     fn is_workspace(&self) -> bool {
-        self.parts.is_empty() && self.binary.is_none()
+        (self.workspace || self.endurance) && self.parts.is_empty() && self.binary.is_none()
+    }
+
+    /// Whether the selection is the [course](Selection::course), by default or by its name.
+    pub(super) fn is_course(&self) -> bool {
+        let is_default = self.parts.is_empty() && self.binary.is_none() && !self.is_workspace();
+        is_default || self.parts.text() == Selection::LABS
     }
 
     /// The cargo profile that the user has named, or else the one that suits the number of seeds.
@@ -154,14 +166,19 @@ impl TestArgs {
     /// placeholders `{test}` and `{seed}`.
     fn repeat_command(&self, settings: &Settings) -> String {
         let parts = self.parts.text().replace(' ', "");
-        let make_target =
-            if parts.is_empty() { "test".to_owned() } else { format!("test-{parts}") };
+        let (make_target, subcommand) = match parts.as_str() {
+            "" if self.is_workspace() => ("test-all".to_owned(), "test --workspace".to_owned()),
+            "" => ("test".to_owned(), "test".to_owned()),
+            // This means all parts, whereas `make test-all` would build all crates.
+            "all" => ("test LAB=all".to_owned(), "test all".to_owned()),
+            _ => (format!("test-{parts}"), format!("test {parts}")),
+        };
 
         let which_run =
             if self.is_on_threads(settings) { ("backend", "threads") } else { ("seed", "{seed}") };
         let mut options = vec![("test", "{test}"), which_run];
         let profile = self.profile.as_deref().and_then(profile_to_repeat);
         options.extend(profile.map(|name| ("profile", name)));
-        command(&make_target, format!("test {parts}").trim_end(), &options)
+        command(&make_target, &subcommand, &options)
     }
 }

@@ -8,6 +8,7 @@ mod accidents;
 mod chunks;
 #[cfg(unix)]
 mod clean;
+mod course;
 mod crates;
 mod endurance;
 mod exit_status;

@@ -72,6 +72,8 @@ fn variables_become_options() {
         ("test-3b MILESTONE=2", "test --milestone=2 3b"),
         ("test-raft", "test raft,raft-core"),
         ("test-labrt", "test labrt"),
+        ("test-labs", "test labs"),
+        ("test-all SEED=7", "test --seed=7 --workspace"),
         // Environment variables do not become options, and the shell does not interpret values.
         ("test-4c RUST_LOG=debug LAB_DISK=files", "test 4c"),
         ("test-3a TEST=it's;␣exit", "test --test=it's; exit 3a"),
@@ -95,6 +97,7 @@ fn the_commands_of_a_handout_do_the_same_as_ours() {
     let exported = [("SEED", "3"), ("PROFILE", "production")];
     for arguments in [
         "test-4c",
+        "test-all",
         "test-4b test-4c SEED=17 SEEDS=20 TEST=it's;␣exit",
         "test 3a kv3b BACKEND=threads",
         "log NODES=S0,S2",

@@ -52,7 +52,7 @@ fn the_name_of_a_test_tells_what_to_build() {
         (&["test", "4b", "snapshot", "--", "--nocapture"], " -p kvraft --test lab"),
         (&["test", "-p", "labgob", "a_length"], " -p labgob"),
         (&["test", "3", "RUN=-v -run '4A'"], " -p rsm --test lab"),
-        (&["test", "a_length"], EVERYTHING),
+        (&["test", "--workspace", "a_length"], EVERYTHING),
     ] {
         let build = cargo_arguments(arguments, &[]);
         assert!(build.ends_with(packages), "{arguments:?}: {build}");
