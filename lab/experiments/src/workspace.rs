@@ -259,7 +259,7 @@ fn read(path: &Path) -> Result<Vec<u8>> {
 mod tests {
     use super::*;
 
-    /// This needs no compiler, so `make test` notices a change that breaks an experiment.
+    /// This needs no compiler, so `make test-all` notices a change that breaks an experiment.
     #[test]
     fn all_experiments_fit_the_sources() {
         let root = handout::root().unwrap();

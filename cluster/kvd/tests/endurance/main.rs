@@ -1,6 +1,6 @@
 //! The memory of a server, compared with the size of its store.
 //!
-//! The test writes 300 MB and needs an optimised server, so `make test` leaves it to
+//! The test writes 300 MB and needs an optimised server, so `make test-all` leaves it to
 //! `make test-endurance`. With `CLUSTER_STORE=600` it measures stores of 600 MB instead of 100.
 
 use std::io::{BufRead as _, BufReader, Write as _};

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::{ERROR, from_shell, run_expecting, run_ok};
 
-/// With these packages, cargo reuses the build of `make test`.
+/// With these packages, cargo reuses the build of `make test-all`.
 const WHOLE_WORKSPACE: [&str; 2] = ["--workspace", "--exclude=benches"];
 
 /// A workspace with links to the crates of this one, and a separate folder for services. It is in
