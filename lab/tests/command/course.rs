@@ -1,7 +1,9 @@
 //! Which crates `make test` takes, and which it leaves to `make test-all`.
 
+use std::process::Command;
+
 use super::two_crates::TwoCrates;
-use super::{ERROR, FAIL, PASS, assert_result, code_and_stdout};
+use super::{ERROR, FAIL, PASS, assert_result, code_and_stdout, text};
 
 const LEFT_OUT: &str =
     "These crates go beyond the course, and were left out. For them: make test-all\n  two\n";
@@ -17,25 +19,33 @@ fn workspace() -> TwoCrates {
     workspace
 }
 
+/// `lab` in that workspace. It has no Makefile, so `lab` must be told to suggest make's commands.
+fn under_make(workspace: &TwoCrates, arguments: &[&str]) -> Command {
+    let mut lab = workspace.lab(arguments);
+    lab.env("LAB_MAKE", "make");
+    lab
+}
+
 #[test]
 fn the_default_builds_only_the_course_and_names_the_rest() {
     let workspace = workspace();
     workspace.write("two/src/lib.rs", "This does not compile.");
 
-    let (code, printed) = code_and_stdout(&mut workspace.lab(&["test"]));
+    let (code, printed) = code_and_stdout(&mut under_make(&workspace, &["test"]));
     assert_eq!(code, Some(PASS), "{printed}");
     assert!(printed.ends_with(&format!("{LEFT_OUT}PASS: 1 tests passed, 0 failed\n")), "{printed}");
 
     // A test that is not found may be in one of the other crates.
-    let missing = workspace.lab(&["test", "--test", "elsewhere"]).output().unwrap();
+    let missing = under_make(&workspace, &["test", "--test", "elsewhere"]).output().unwrap();
     assert_result(&missing, ERROR, LEFT_OUT);
 }
 
 #[test]
 fn a_failure_beyond_the_course_is_repeated_with_all_crates() {
-    let output = workspace().lab(&["test", "--workspace"]).output().unwrap();
+    let workspace = workspace();
+    let output = under_make(&workspace, &["test", "--workspace"]).output().unwrap();
 
     assert_result(&output, FAIL, "FAIL: 1 tests passed, 1 failed");
     assert_result(&output, FAIL, "make test-all TEST={test} SEED={seed}");
-    assert!(!super::text(&output).contains("left out"));
+    assert!(!text(&output).contains("left out"));
 }
