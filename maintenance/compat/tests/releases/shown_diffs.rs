@@ -29,10 +29,8 @@ fn every_shown_change_fits_the_code() {
     for page in markdown_files(&workspace.join("docs")) {
         let mut text = fs::read_to_string(&page).expect("a page is text");
         if page.ends_with("services/upgrade.md") {
-            // That page goes on editing the tutorial's service, whose last edit the reader undoes.
-            let tutorial = fs::read_to_string(page.with_file_name("tutorial.md")).unwrap();
-            let (lasting_edits, _planted_bug) = tutorial.rsplit_once("```diff\n").unwrap();
-            text.insert_str(0, lasting_edits);
+            // That page goes on editing the tutorial's service.
+            text.insert_str(0, &fs::read_to_string(page.with_file_name("tutorial.md")).unwrap());
         }
 
         let page = page.display();

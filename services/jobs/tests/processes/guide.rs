@@ -1,15 +1,40 @@
-//! Keeps docs/services/time.md up to date: each of its Rust blocks must quote the service exactly.
+//! Keeps docs/services/time.md up to date: each of its Rust blocks must quote the service exactly,
+//! and each of its calls must get the reply that it shows.
+
+use rig::Servers;
+use serde_json::Value;
+
+use crate::{TIMEOUT, call, serve_all};
+
+const GUIDE: &str = include_str!("../../../../docs/services/time.md");
 
 #[test]
 fn the_code_in_the_guide_is_that_of_the_service() {
-    let guide = include_str!("../../../../docs/services/time.md");
     let code = [include_str!("../../src/machine.rs"), include_str!("../../src/lib.rs")].concat();
 
-    let blocks = guide.split("```rust\n").skip(1).filter_map(|rest| rest.split_once("```"));
+    // A generated block quotes the template instead, and scripts/book.py checks it.
+    let blocks = GUIDE.split("\n\n```rust\n").skip(1).filter_map(|rest| rest.split_once("```"));
     let blocks: Vec<&str> = blocks.map(|(block, _)| block).collect();
     assert!(!blocks.is_empty(), "the guide has no Rust blocks");
 
     for block in blocks {
         assert!(code.contains(block), "these lines are not in the service:\n{block}");
+    }
+}
+
+#[test]
+fn the_calls_in_the_guide_get_the_replies_that_it_shows() {
+    let servers = Servers::start("jobs", TIMEOUT, serve_all);
+
+    let examples: Vec<&str> = GUIDE.split("\n$ call ").skip(1).collect();
+    assert!(!examples.is_empty(), "the guide has no calls");
+
+    for example in examples {
+        let mut lines = example.lines();
+        let arguments = lines.next().unwrap();
+        let shown: Value = serde_json::from_str(lines.next().unwrap()).unwrap();
+
+        let words: Vec<&str> = arguments.split(' ').map(|word| word.trim_matches('\'')).collect();
+        assert_eq!(call(&servers, &words), shown, "call {arguments}");
     }
 }
