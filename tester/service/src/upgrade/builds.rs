@@ -109,8 +109,10 @@ pub(super) mod after {
     pub(crate) enum Output<R> {
         Own {
             reply: R,
+            /// Always 0. If labgob cannot see all of the service's requests, old clients are
+            /// refused any other value, because they might write it back.
             #[serde(default)]
-            is_upgraded: bool,
+            added: u8,
         },
         New,
     }
@@ -153,7 +155,7 @@ pub(super) mod after {
             if self.is_upgraded {
                 self.check_state();
             }
-            Output::Own { reply, is_upgraded: self.is_upgraded }
+            Output::Own { reply, added: 0 }
         }
     }
 
