@@ -3,6 +3,7 @@
 
 mod cluster;
 mod origin;
+mod pages;
 mod workspace;
 
 use std::fs;

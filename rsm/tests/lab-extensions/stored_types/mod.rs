@@ -10,6 +10,7 @@
 //! request [`FIRST_LATE`] on, and [`Order`] hides its flaw from the check at the start.
 
 mod chain;
+mod index;
 mod items;
 
 use std::assert_matches;
@@ -380,7 +381,7 @@ fn json_stores_a_type_that_is_refused_without_it() {
     });
 }
 
-/// The way out that the top of rsm/src/stored/mod.rs describes: a machine with a `Snapshot` of its
+/// The way out that docs/services/stored-types.md describes: a machine with a `Snapshot` of its
 /// own.
 #[test]
 fn a_hand_written_snapshot_repairs_an_existing_group() {
