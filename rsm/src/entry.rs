@@ -69,7 +69,7 @@ impl<'a> Entry<'a> {
             Entry::Request(encoded) => {
                 let Operation { id, request } = match decoded {
                     Some(operation) => operation,
-                    None => Operation::decode(encoded)?,
+                    None => Operation::decode(encoded).map_err(advise_newer_build)?,
                 };
                 format.record_request(encoded);
                 let reply = machine.do_op(request);
@@ -83,6 +83,15 @@ impl<'a> Entry<'a> {
             }
         }
     }
+}
+
+/// No check of a rolling upgrade sees that a type accepts more values than before, as an enum does
+/// that is stored as a number. So a new leader can commit a request that this build rejects.
+fn advise_newer_build(problem: String) -> String {
+    format!(
+        "{problem}. The data is intact. If another server runs a newer build, which accepts values \
+         that this one rejects, start that build here (see docs/services/stored-types.md)"
+    )
 }
 
 /// Identifies one submission. No id is used twice, not even on another server or after a restart.
