@@ -27,9 +27,7 @@ mod servers;
 mod tests;
 mod wait;
 
-pub use cargo_paths::{
-    build_folder, options_of_this_build, package_folder, program, target_folder, temporary_folder,
-};
+pub use cargo_paths::{build_folder, package_folder, program, target_folder, temporary_folder};
 pub use folder::Folder;
 pub use http::{get, wait_until_ready};
 pub use open_files::{in_own_process, raise_file_limit};

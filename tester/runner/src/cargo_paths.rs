@@ -87,21 +87,6 @@ pub fn temporary_folder() -> PathBuf {
     folder
 }
 
-/// The options that make a second `cargo test` use the build folder, the profile and the platform
-/// of this test. It finds the settings in files and in the environment by itself.
-#[must_use]
-pub fn options_of_this_build() -> Vec<OsString> {
-    let Location { build_folder, platform, profile_folder } = Location::find();
-    // The profile `dev` has the folder `debug` too, and nothing tells the two apart.
-    let profile = if profile_folder == "debug" { "test".into() } else { profile_folder };
-
-    let mut options = vec!["--target-dir".into(), build_folder.into(), "--profile".into(), profile];
-    if let Some(platform) = platform {
-        options.extend(["--target".into(), platform]);
-    }
-    options
-}
-
 /// The path of a program of this test's package, such as `kvd`.
 #[must_use]
 pub fn program(name: &str) -> PathBuf {

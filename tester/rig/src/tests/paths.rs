@@ -20,11 +20,9 @@ fn print_paths() {
     if env::var_os(VARIABLE).is_none() {
         return;
     }
-    let options = crate::options_of_this_build().join(" ".as_ref());
     let paths = json!({
         "program": crate::program("server"),
         "temporary": crate::temporary_folder(),
-        "options": options.to_str(),
     });
     println!("\n{paths}");
 }
@@ -98,7 +96,6 @@ fn by_default_everything_is_in_the_target_folder() {
     let expected = json!({
         "program": package.path("target/debug/server"),
         "temporary": package.path("target/tmp"),
-        "options": format!("--target-dir {} --profile test", package.path("target")),
     });
     assert_eq!(package.paths("target/debug", &[]), expected);
 }
@@ -112,7 +109,6 @@ fn with_a_build_folder_the_programs_are_still_in_the_target_folder() {
     let expected = json!({
         "program": package.path("target/soak/server"),
         "temporary": build_folder.join("tmp"),
-        "options": format!("--target-dir {} --profile soak", build_folder.display()),
     });
     assert_eq!(package.paths(build_folder.join("soak"), &[]), expected);
 }
@@ -138,8 +134,7 @@ fn a_target_folder_from_the_command_line_overrides_the_settings() {
 
     let paths = package.paths("target/editor/debug", &[]);
     assert_eq!(paths["program"], package.path("target/editor/debug/server"));
-    let options = format!("--target-dir {} --profile test", package.path("target/editor"));
-    assert_eq!(paths["options"], options);
+    assert_eq!(paths["temporary"], package.path("target/editor/tmp"));
 }
 
 #[test]
@@ -150,9 +145,7 @@ fn a_build_for_a_named_platform_has_a_subfolder_in_both_folders() {
 
     let paths = package.paths("builds/i686-linux/release", &[]);
     assert_eq!(paths["program"], package.path("target/i686-linux/release/server"));
-    let folder = package.path("builds");
-    let options = format!("--target-dir {folder} --profile release --target i686-linux");
-    assert_eq!(paths["options"], options);
+    assert_eq!(paths["temporary"], package.path("builds/tmp"));
 }
 
 #[test]
