@@ -4,6 +4,11 @@
 //! moment to wake up. A *handover* cures that, but costs a context switch. If every unlock were
 //! one, a lock with hundreds of waiters would never work off its queue. So there is at most one in
 //! each [`HANDOVER_INTERVAL`].
+//!
+//! A thread in [`Condvar::wait`](super::Condvar::wait) counts as a waiter for the whole call,
+//! because we cannot see when a notification or a timeout makes it queue for the lock. Until then,
+//! it costs each unlock a reading of the clock, but no context switch: a handover to an empty queue
+//! is an ordinary unlock.
 
 use std::mem::DropGuard;
 use std::sync::atomic::Ordering::Relaxed;

@@ -4,7 +4,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
-use labrt::{Mutex, channel};
+use labrt::{Condvar, Mutex, channel};
 
 use crate::{join_all, ms, on_both};
 
@@ -141,14 +141,74 @@ fn is_handed_over(wait_millis: u64) -> bool {
     is_taken
 }
 
+/// What makes a thread return from its wait on a condition variable.
+#[derive(Clone, Copy)]
+enum WakeUp {
+    Notification,
+    Timeout,
+}
+
+/// Like [`is_handed_over`], for a thread that needs the lock to return from a condition variable.
+fn is_handed_over_after(wake_up: WakeUp, wait_millis: u64) -> bool {
+    let is_done = Arc::new(Mutex::new(false));
+    let changed = Arc::new(Condvar::new());
+    let (announce_lock, has_locked) = channel::bounded::<()>(1);
+    let (release, released) = channel::bounded::<()>(1);
+    let waiter = labrt::spawn({
+        let is_done = Arc::clone(&is_done);
+        let changed = Arc::clone(&changed);
+        move || {
+            let mut guard = is_done.lock();
+            announce_lock.send(()).unwrap();
+            while !*guard {
+                match wake_up {
+                    WakeUp::Notification => changed.wait(&mut guard),
+                    WakeUp::Timeout => _ = changed.wait_timeout(&mut guard, ms(1)),
+                }
+            }
+            released.recv().unwrap();
+        }
+    });
+
+    // From now on, the lock is free only while the other thread is inside its wait.
+    has_locked.recv().unwrap();
+    let mut guard = is_done.lock();
+    *guard = true;
+    if let WakeUp::Notification = wake_up {
+        changed.notify_one();
+    }
+    labrt::sleep(ms(wait_millis));
+
+    drop(guard);
+    let is_taken = is_done.try_lock().is_none();
+
+    release.send(()).unwrap();
+    waiter.join().unwrap();
+    is_taken
+}
+
 /// Without a handover, the waiter wins now and then by chance. With one, it loses only if a busy
-/// machine has not let it fall asleep yet. So the test asks for a run of wins, and gives the waiter
+/// machine has not let it fall asleep yet. So this asks for a run of wins, and gives the waiter
 /// more time after a loss. A waiter also wakes up every 250 ms, so the long waits end before that.
-#[test]
-fn a_thread_that_takes_a_lock_again_at_once_lets_a_waiting_thread_in() {
+fn wins_reliably(wins_after_millis: impl Fn(u64) -> bool) -> bool {
     const RUN: usize = 20;
     const WAITS_MILLIS: [u64; 7] = [10, 25, 50, 100, 225, 475, 975];
 
-    let always_wins = |wait_millis| (0..RUN).all(|_| is_handed_over(wait_millis));
-    assert!(WAITS_MILLIS.into_iter().any(always_wins));
+    let always_wins = |wait_millis| (0..RUN).all(|_| wins_after_millis(wait_millis));
+    WAITS_MILLIS.into_iter().any(always_wins)
+}
+
+#[test]
+fn a_thread_that_takes_a_lock_again_at_once_lets_a_waiting_thread_in() {
+    assert!(wins_reliably(is_handed_over));
+}
+
+#[test]
+fn a_notified_thread_does_not_starve() {
+    assert!(wins_reliably(|millis| is_handed_over_after(WakeUp::Notification, millis)));
+}
+
+#[test]
+fn a_thread_whose_wait_has_timed_out_does_not_starve() {
+    assert!(wins_reliably(|millis| is_handed_over_after(WakeUp::Timeout, millis)));
 }
