@@ -11,7 +11,6 @@
 //! changes a run.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
 use std::time::Duration;
 
 use labrt::Instant;
@@ -100,22 +99,12 @@ impl Silence {
     /// can never get an answer and the logger would hide that.
     fn warn(&self, ends: &[ClientEnd]) {
         let text = self.describe(ends);
-        if log::log_enabled!(target: "rpc", log::Level::Warn) {
-            log::warn!(target: "rpc", "{text}");
-            return;
-        }
-
-        let has_logger = log::max_level() != log::LevelFilter::Off;
         // A simulated network that has gone out of scope gives this reason, and never recovers.
         let is_network_gone = text.contains(DROPPED);
-        if has_logger && !is_network_gone {
-            return;
-        }
-        // A test captures only `eprintln!`, but that panics if a real program's stderr is closed.
-        if labrt::is_simulated() {
-            eprintln!("warning: {text}");
+        if is_network_gone && !log::log_enabled!(target: "rpc", log::Level::Warn) {
+            labrt::warning::print(&text);
         } else {
-            let _ = writeln!(std::io::stderr(), "warning: {text}");
+            labrt::warning::log_or_print("rpc", &text);
         }
     }
 

@@ -4,6 +4,7 @@
 //! unless an operator has *declared* its disk new. In these tests, `Host::disk` is declared new and
 //! `Persister::new` is not.
 
+use std::process::Command;
 use std::time::Duration;
 
 use labrpc::{Group, Host};
@@ -187,4 +188,22 @@ fn the_declaration_is_saved_at_the_first_start() {
         try_start(Identity { me: 0, group_size: 3 }, &disk).unwrap().kill();
         assert_eq!(SavedHeader::read(&disk.header()).unwrap().past, Past::Voted);
     });
+}
+
+/// The test runs itself in a child process, to read what that prints.
+#[test]
+fn a_program_without_a_logger_learns_why_its_group_has_no_leader() {
+    const NAME: &str = "new_servers::a_program_without_a_logger_learns_why_its_group_has_no_leader";
+
+    if std::env::var_os("WITHOUT_LOGGER").is_some() {
+        return simulate(ANY_SEED, || {
+            let group = Group::new(1);
+            assert_eq!(try_commit(&[start_on(&group.hosts()[0], Persister::new())]), None);
+        });
+    }
+
+    let mut child = Command::new(std::env::current_exe().unwrap());
+    let output = child.args(["--exact", NAME, "--nocapture"]).env("WITHOUT_LOGGER", "").output();
+    let stderr = String::from_utf8(output.unwrap().stderr).unwrap();
+    assert_eq!(stderr.matches("warning: this server has an empty disk").count(), 1, "{stderr}");
 }
