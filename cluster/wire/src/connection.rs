@@ -31,7 +31,7 @@ const MAX_KEPT_BUFFER: usize = 16 * frame::CHUNK_BYTES;
 /// Why a connection has ended.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CloseReason {
-    #[error("{0}")]
+    #[error(transparent)]
     Frame(#[from] FrameError),
     #[error("the peer has exceeded the limit on {0}")]
     LimitExceeded(&'static str),

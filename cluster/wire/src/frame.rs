@@ -95,7 +95,7 @@ pub(crate) enum FrameError {
     Checksum,
     #[error("nothing was received for {0:?}")]
     Silent(Duration),
-    #[error("{0}")]
+    #[error(transparent)]
     Io(#[from] io::Error),
 }
 

@@ -18,12 +18,7 @@ pub enum OpenError {
     #[error("{folder} is in use by another process, or is still open in this one")]
     Locked { folder: String },
     #[error("cannot {action} {file}: {error}{}", remedy(error))]
-    Io {
-        action: &'static str,
-        file: String,
-        #[source]
-        error: io::Error,
-    },
+    Io { action: &'static str, file: String, error: io::Error },
     /// A file is damaged or missing, or does not belong to the log.
     #[error(
         "{file} is damaged at byte {offset}: {problem}; move the data directory aside and start \

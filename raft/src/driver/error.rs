@@ -11,11 +11,11 @@ use crate::timing::TimingError;
 pub enum Error {
     /// The saved state is not that of a Raft server, or cannot have been written by this one.
     /// Nothing was overwritten.
-    #[error("{0}")]
+    #[error(transparent)]
     Corrupt(#[from] CorruptState),
     /// The saved state is valid, but the disk cannot be written.
     #[error("cannot write to the disk: {0}")]
-    Disk(#[from] WriteError),
+    Disk(WriteError),
     /// The saved state is valid, but the service cannot read the log.
     #[error("{0}")]
     Unreadable(String),
@@ -37,6 +37,13 @@ pub enum Error {
     /// read.
     #[error(transparent)]
     Timing(#[from] TimingError),
+}
+
+/// `#[from]` would make the cause a source too, and a chain of errors would then print it twice.
+impl From<WriteError> for Error {
+    fn from(cause: WriteError) -> Error {
+        Error::Disk(cause)
+    }
 }
 
 /// The reason why a proposal was rejected. The command was not added to the log.
@@ -62,4 +69,22 @@ pub enum ProposeError {
     /// starts that way.
     #[error("the command starts with the prefix reserved for membership entries: change it")]
     Reserved,
+}
+
+#[cfg(test)]
+mod tests {
+    use std::error::Error as _;
+
+    use super::*;
+
+    #[test]
+    fn an_error_that_prints_its_cause_has_no_source() {
+        let corrupt = Error::from(CorruptState::InUse);
+        assert_eq!(corrupt.to_string(), CorruptState::InUse.to_string());
+        assert!(corrupt.source().is_none());
+
+        let disk = Error::from(WriteError::Io);
+        assert!(disk.to_string().ends_with(&WriteError::Io.to_string()));
+        assert!(disk.source().is_none());
+    }
 }

@@ -13,7 +13,7 @@ use crate::store::{Rejected, Reply};
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum Failure {
     /// The store has rejected the transaction. Nothing has changed. Do not repeat it.
-    #[error("{0}")]
+    #[error(transparent)]
     Rejected(#[from] Rejected),
     /// No leader has accepted the transaction. Nothing has changed. Try again.
     #[error("no server leads at the moment, or it is overloaded: nothing happened, try again")]
