@@ -9,8 +9,8 @@ use std::time::Duration;
 use labrt::files::{Folder as _, SimFolder};
 
 use super::fixture::{
-    ALL, Cluster, PLAIN, REQUEST_BYTES, SMALL_LOG_FILES, TIMED, http_get, metric, simulate,
-    wait_until_ready,
+    ALL, Cluster, PLAIN, REQUEST_BYTES, SMALL_LOG_FILES, TIMED, connect, http_get, ip, metric,
+    next_server, simulate, try_add, wait_until_ready,
 };
 
 // The files that `start_with_snapshot_and_log` leaves in each directory.
@@ -174,4 +174,44 @@ fn the_command_snapshot_discards_the_log_on_all_servers() {
             assert_eq!(cluster.add(ALL, 0), 10);
         });
     }
+}
+
+/// The command meets a former leader whose log is the longest, but is then cut back. The cluster is
+/// idle, so only the command's own no-ops could bring the logs to that length again.
+#[test]
+fn a_snapshot_does_not_wait_for_entries_that_are_discarded() {
+    const LOST_WRITES: u64 = 20;
+    const PARTITION_TIME: Duration = Duration::from_secs(1);
+    // The partition, a reconnection, and two of the command's longest pauses.
+    const COMMAND_TIME: Duration = Duration::from_secs(7);
+
+    simulate(PLAIN, |cluster| {
+        cluster.start(ALL);
+        let leader = cluster.leader();
+        let others = [next_server(leader), next_server(next_server(leader))];
+        let clients: Vec<_> = (0..LOST_WRITES).map(|_| connect(&[leader])).collect();
+        for client in &clients {
+            try_add(client, 1).unwrap();
+        }
+
+        // The leader logs a write of each client, which gives up before it finds another server.
+        for id in others {
+            cluster.net.cut(ip(leader), ip(id));
+        }
+        let deadline = labrt::now() + Duration::from_millis(100);
+        for client in clients {
+            labrt::spawn(move || client.call_until(deadline, (1, String::new())).unwrap_err());
+        }
+        labrt::sleep(SETTLE_TIME);
+        let sum = cluster.add(&others, 0);
+        let entries = |id| metric(id, "sum_log_entries");
+        assert!(entries(leader) > entries(others[0]) + LOST_WRITES / 2);
+
+        let net = cluster.net.clone();
+        labrt::later(PARTITION_TIME, move || net.heal_all());
+        let began = labrt::now();
+        cluster.run("snapshot", ALL, "");
+        assert!(began.elapsed() < COMMAND_TIME, "it took {:?}", began.elapsed());
+        assert_eq!(cluster.add(ALL, 0), sum);
+    });
 }
