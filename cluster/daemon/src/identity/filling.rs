@@ -4,7 +4,7 @@
 //! only directories with the same origin then bootstrap a cluster together. A marker file keeps
 //! servers from starting until the directory is complete.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -23,7 +23,7 @@ use super::inspect::is_vacant;
 use super::roster::Roster;
 use super::stored::{Origin, Stored};
 use crate::config::Config;
-use crate::peer::{Peer, Role};
+use crate::peer::{Peer, Role, present};
 
 /// What a new cluster begins with.
 pub(crate) enum Content {
@@ -168,7 +168,9 @@ fn write_data(
 
     // The members of the old cluster may be permanently lost, so replace them with those in
     // `config`.
+    let mut left_out = BTreeSet::new();
     if let Some(Roster { peers, index, .. }) = &mut roster {
+        left_out.extend(present(peers).into_keys().filter(|id| !config.members.contains_key(id)));
         *index = 0; // an index of the old log may mean nothing in the new one
         replace_voters(peers, &config.members);
         let members: Vec<_> = peers.iter().map(Peer::to_member).collect();
@@ -187,7 +189,7 @@ fn write_data(
     let new = Stored::new(&config.name, config.id, config.members.keys(), Some(origin));
     let DiskSummary { term, last, .. } = DiskSummary::of(&disk);
     let addresses = config.members.clone();
-    Stored { roster, addresses, restored: Some((term, last)), ..new }.write(directory)?;
+    Stored { roster, addresses, left_out, restored: Some((term, last)), ..new }.write(directory)?;
     Ok(())
 }
 

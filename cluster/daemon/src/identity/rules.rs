@@ -20,7 +20,8 @@
 //! 2. **A server of a foreign cluster can make this server wait, but can never make it save
 //!    anything.** So the clusters are compared first, and the rest of a foreign handshake is used
 //!    only in messages. A server exits only if most of its voters belong to a foreign cluster, or
-//!    if most voters of a foreign cluster, and at least two, count it as their member.
+//!    if most voters of a foreign cluster, and at least two, count it as their member. Such a claim
+//!    is void if the server's own cluster has retired one of that cluster's voters.
 //! 3. **Only committed memberships count.** Neither the file nor a handshake ever contains an
 //!    uncommitted one.
 //! 4. **Otherwise, only its own cluster can make a server exit**: because it was removed, its

@@ -15,6 +15,7 @@ mod outdated;
 mod readiness;
 mod repeated_init;
 mod restore;
+mod retired;
 mod roles;
 mod sessions;
 mod settings;

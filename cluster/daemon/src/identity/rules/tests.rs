@@ -163,3 +163,45 @@ fn a_server_gives_way_to_no_single_server_and_no_minority() {
 fn a_server_does_not_give_way_to_a_minority_of_its_own_members() {
     assert!(!gives_way(&[1, 2, 3, 4, 5], &[2, 3], &[1, 2, 3], &[]));
 }
+
+/// A roster of the servers 1 to 7, in which only these are voters.
+fn roster_of(voters: &[u32]) -> Roster {
+    let mut roster = Roster::initial(&(1..=7).map(|id| (id, String::new())).collect());
+    for peer in roster.peers.iter_mut().filter(|peer| !voters.contains(&peer.id)) {
+        peer.role = Role::Removed;
+    }
+    roster
+}
+
+/// Whether server 1, whose cluster has the voters 1, 4 and 5, exits once all other `voters` of a
+/// foreign cluster have called it. `restore` has removed those in `left_out`.
+fn gives_way_to_removed(left_out: &[u32], voters: &[u32], their_roster: Option<Roster>) -> bool {
+    let mut ours = Stored::new("test", 1, &[1, 4, 5], Some(Origin::Backup(7)));
+    ours.assign_to_cluster(&[(1, ours.epoch.dir)].into());
+    ours.roster = Some(roster_of(&[1, 4, 5]));
+    ours.left_out.extend(left_out);
+
+    let handshake = |id: &u32| {
+        let theirs =
+            Stored { members: voters.to_vec(), roster: their_roster.clone(), ..member(*id) };
+        (*id, Handshake::new(&theirs, DISK, &Founders::new()))
+    };
+    let pending = voters.iter().filter(|id| **id != 1).map(handshake).collect();
+    decide_on_calls(&ours, &pending).ruling.unwrap_err().must_exit
+}
+
+#[test]
+fn a_server_does_not_give_way_to_a_cluster_with_a_retired_voter() {
+    assert!(!gives_way_to_removed(&[], &[1, 2, 3], None));
+    assert!(!gives_way_to_removed(&[], &[1, 2, 3], Some(roster_of(&[1, 2, 3]))));
+
+    // The other voters would be a majority without server 2.
+    let voters = [1, 2, 3, 6, 7];
+    assert!(!gives_way_to_removed(&[3, 6, 7], &voters, Some(roster_of(&voters))));
+}
+
+#[test]
+fn servers_that_a_restore_has_left_out_count_only_if_they_can_be_the_source_of_the_backup() {
+    assert!(gives_way_to_removed(&[2, 3], &[1, 2, 3], Some(roster_of(&[1, 2, 3]))));
+    assert!(!gives_way_to_removed(&[2, 3], &[1, 2, 3], None));
+}

@@ -228,7 +228,9 @@ impl World {
             }
             Step::Restore(id) => {
                 let mut dir = self.next_dir(id, Some(BACKUP));
-                dir.stored.roster = Some(roster(MAX_ID, &self.machine(id).configured_ids));
+                let listed = &self.machine(id).configured_ids;
+                dir.stored.roster = Some(roster(MAX_ID, listed));
+                dir.stored.left_out.extend(self.members.iter().filter(|id| !listed.contains(id)));
                 self.restart_as_fault(id, Some(dir));
             }
             Step::Init(id) => {
