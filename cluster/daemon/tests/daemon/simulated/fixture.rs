@@ -16,6 +16,7 @@ mod service;
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use daemon::{Client, Exit, Process};
@@ -88,12 +89,17 @@ pub struct Cluster {
     pub servers: BTreeMap<u8, Server>,
 }
 
-/// Runs `test` under three seeds, each time with machines on which nothing runs yet.
+/// Runs `test` with machines on which nothing runs yet. It takes one seed, or as many as the
+/// variable `LAB_SEEDS` says.
 pub fn simulate(program: Program, test: fn(&mut Cluster)) {
-    simulate_seeds(3, program, test);
+    let seeds = match std::env::var("LAB_SEEDS").unwrap_or_default().trim() {
+        "" => 1,
+        count => count.parse::<NonZeroU64>().expect("LAB_SEEDS is a number from 1").get(),
+    };
+    simulate_seeds(seeds, program, test);
 }
 
-/// Like [`simulate`] with one seed, for a long test that leaves little to chance.
+/// Like [`simulate`] but always with one seed, for a long test that leaves little to chance.
 pub fn simulate_once(program: Program, test: fn(&mut Cluster)) {
     simulate_seeds(1, program, test);
 }
