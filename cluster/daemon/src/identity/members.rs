@@ -21,7 +21,7 @@ use super::startup::check_owner;
 use super::stored::{AddressOverrides, Stored};
 use crate::advice::format_ids;
 use crate::config::Config;
-use crate::peer::{Peer, Role, present};
+use crate::peer::{Peer, present};
 
 /// Records the servers in `config` as the members, in the data directory of this stopped server.
 /// Returns a sentence for the operator.
@@ -228,11 +228,7 @@ pub fn locate(dir: &Path, peers: &mut [Peer]) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// If the directory cannot be written, or if it has data after all.
-pub fn join(dir: &Path, cluster: &str, id: u32, mut peers: Vec<Peer>) -> anyhow::Result<()> {
-    // In the list of an earlier release, the last removal may not be committed yet.
-    for peer in peers.iter_mut().filter(|peer| !peer.is_member()) {
-        peer.role = Role::Learner;
-    }
+pub fn join(dir: &Path, cluster: &str, id: u32, peers: Vec<Peer>) -> anyhow::Result<()> {
     let new = Stored::new(cluster, id, present(&peers).keys(), None);
     let stored = Stored { roster: Some(Roster { first: 0, peers, index: 0 }), ..new };
 

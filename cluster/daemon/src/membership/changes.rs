@@ -11,6 +11,7 @@
 mod foreign;
 mod wish;
 
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ use raft::{Raft, ServerId};
 use crate::affinity::ClusterDigest;
 use crate::config::for_clients;
 use crate::membership::report::{
-    Report, ask_all_with_retry, can_elect, fetch_members, keep_cluster, refuse_outdated,
+    Report, ask_all_with_retry, can_elect, fetch_members, keep_cluster,
 };
 use crate::peer::{Peer, changes};
 pub(crate) use foreign::refuse_foreign;
@@ -122,6 +123,12 @@ impl Cluster {
         self.collect_reports().foreign_ids
     }
 
+    /// The reports of the other servers of this cluster that answer, by id.
+    pub(crate) fn reports(&self) -> BTreeMap<u32, Report> {
+        let answers = self.collect_reports().own_cluster.into_iter();
+        answers.filter_map(|(end, report)| Some((end.server_id()?, report))).collect()
+    }
+
     /// Asks all other servers. The first answers determine which cluster is this one.
     fn collect_reports(&self) -> Answers {
         let all = ask_all_with_retry(&self.others);
@@ -147,15 +154,9 @@ impl Cluster {
     /// Like [`list`](Cluster::list), for a client's first contact with the cluster.
     ///
     /// # Errors
-    /// If no server answers, or if the servers run a release that is too old.
+    /// If no server answers.
     pub(crate) fn first_list(&self) -> anyhow::Result<Vec<Peer>> {
-        let answers = self.collect_reports();
-        // An operator must be able to list and remove an outdated server through the others.
-        if answers.own_cluster.iter().all(|(_, report)| report.is_outdated()) {
-            refuse_outdated(&answers.own_cluster)?;
-        }
-
-        let peers = self.evaluate(answers, None).peers;
+        let peers = self.list();
         ensure!(!peers.is_empty(), "no server lists its members: {}", self.problem());
         Ok(peers)
     }
@@ -291,8 +292,9 @@ impl Cluster {
                         return Err(problem);
                     }
                 }
+                // Our servers never have fixed members, so this one's Raft has not started yet.
                 Err(ChangeError::OlderBuild(number)) => {
-                    return Err(Problem::OlderBuild(id_of(peers, number)));
+                    return Err(Problem::Unreachable(id_of(peers, number)));
                 }
                 // A deposed leader judges by its own list, which may lag.
                 Err(ChangeError::NoMember(_) | ChangeError::Exists(_)) => {}

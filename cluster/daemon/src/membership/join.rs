@@ -79,8 +79,8 @@ pub(crate) fn find_used_cluster(config: &Config) -> anyhow::Result<Option<UsedCl
 }
 
 fn used_cluster_at(end: &ClientEnd) -> Option<UsedCluster> {
-    let report = report::connect_and_ask(end)
-        .filter(|report| !report.is_new && report.is_unused != Some(true))?;
+    let report =
+        report::connect_and_ask(end).filter(|report| !report.is_new && !report.is_unused)?;
     Some(UsedCluster { server: end.server_id()?, initial_state: report.initial_state })
 }
 

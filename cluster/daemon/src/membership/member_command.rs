@@ -10,7 +10,7 @@ use clap::Subcommand;
 
 use crate::config::{Members, for_clients, for_servers};
 use crate::membership::changes::{Cluster, Problem, RETRY_INTERVAL, Wish};
-use crate::membership::report::ANSWER_TIMEOUT;
+use crate::membership::report::{ANSWER_TIMEOUT, Report};
 use crate::peer::{Peer, Role, present};
 
 /// The longest wait for a new server to start and to receive the log.
@@ -25,7 +25,7 @@ pub type Tell<'a> = &'a dyn Fn(&str);
 /// The subcommands of `member`.
 #[derive(Subcommand)]
 pub enum Command {
-    /// Prints the members
+    /// Prints the members, and the release that each of them runs
     List,
     /// Adds a new server as a learner, which receives the log but does not vote
     Add {
@@ -69,7 +69,7 @@ pub fn run(command: &Command, options: wire::Options, tell: Tell<'_>) -> anyhow:
         change_with_retry(&cluster, &wish, tell)
     };
     let peers = match command {
-        Command::List => before.clone(),
+        Command::List => return Ok(list_with_releases(&cluster, &before)),
         Command::Add { server } => {
             let (id, address) = parse_server(server)?;
             change(Wish::Add { id: Some(id), address })?
@@ -85,16 +85,35 @@ pub fn run(command: &Command, options: wire::Options, tell: Tell<'_>) -> anyhow:
             replace(&cluster, options, *old, new_id, address, tell)?
         }
     };
-    Ok(peers.iter().filter(|peer| peer.is_member()).map(format_member).collect())
+    let members = peers.iter().filter(|peer| peer.is_member());
+    Ok(members.map(|peer| format!("{}\n", describe_member(peer))).collect())
 }
 
-/// One line of the command's output.
-fn format_member(peer: &Peer) -> String {
-    let role = match peer.role {
-        Role::Learner => " (receives the log, does not count yet)",
-        _ => "",
+/// A member's id and address, and whether it is a learner.
+fn describe_member(peer: &Peer) -> String {
+    match peer.role {
+        Role::Learner => format!("{peer} (receives the log, does not count yet)"),
+        _ => peer.to_string(),
+    }
+}
+
+/// The output of `member list`, for which every member is asked.
+fn list_with_releases(cluster: &Cluster, peers: &[Peer]) -> String {
+    let reports = cluster.reports();
+    let line = |peer: &Peer| {
+        let release = release_in(reports.get(&peer.id));
+        format!("{}  {release}\n", describe_member(peer))
     };
-    format!("{peer}{role}\n")
+    peers.iter().filter(|peer| peer.is_member()).map(line).collect()
+}
+
+/// What a member's report, or its absence, says about its release.
+fn release_in(report: Option<&Report>) -> String {
+    match report {
+        Some(Report { release: Some(release), .. }) => format!("release {release}"),
+        Some(_) => "release 0.3.0 or older".to_owned(),
+        None => "no answer".to_owned(),
+    }
 }
 
 /// Asks the servers in `options` for the members. Returns options that reach all of them, too,

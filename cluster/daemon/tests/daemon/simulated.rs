@@ -11,7 +11,6 @@ mod fixture;
 mod initial_state;
 mod members;
 mod one_cluster;
-mod outdated;
 mod readiness;
 mod repeated_init;
 mod restore;

@@ -199,6 +199,12 @@ impl Servers {
         }
     }
 
+    /// The members in the output of `kv member list`, as `ID=ADDRESS`.
+    pub fn listed_members(&self) -> Vec<String> {
+        let list = self.kv_member(&["list"]);
+        list.lines().filter_map(|line| Some(line.split_once("  ")?.0.to_owned())).collect()
+    }
+
     /// The ids in the output of `kv member list`.
     pub fn member_ids(&self) -> Vec<String> {
         let list = self.kv_member(&["list"]);

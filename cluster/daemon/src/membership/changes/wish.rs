@@ -45,8 +45,6 @@ pub enum Problem {
     Unreachable(u32),
     #[error("server {id} does not have the whole log yet{}", describe_lag(*entries))]
     Behind { id: u32, entries: usize },
-    #[error("server {0} runs an older build, which cannot change members: upgrade it first")]
-    OlderBuild(u32),
     #[error("too few of the remaining servers can store entries: start them, or free disk space")]
     NoMajority,
     #[error("{0}")]

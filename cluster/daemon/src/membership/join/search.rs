@@ -283,7 +283,6 @@ impl Search<'_> {
             wire::Endpoint::for_operator(wire::Options { members, ..self.options.clone() })?;
         let mut reports = report::ask_all_with_retry(&endpoint.ends());
         report::keep_cluster(&mut reports, cluster_id);
-        report::refuse_outdated(&reports)?;
 
         let reports = reports.into_iter().map(|(_, report)| report);
         Ok(reports.max_by_key(|report| {

@@ -117,7 +117,8 @@ fn a_full_server_tells_clients_why_and_still_admits_the_operator() {
         assert_failed(&exit, EXIT_FAILED, "--max-clients");
 
         // The operator and a new server get in, without displacing a client.
-        assert_eq!(cluster.run("member", &[1], "list").trim(), member_list(&[1]));
+        let only_member = format!("{}  release {}\n", member_list(&[1]), env!("CARGO_PKG_VERSION"));
+        assert_eq!(cluster.run("member", &[1], "list"), only_member);
         cluster.serve(2, &format!("--join {}", member_list(&[1])));
         cluster.run("member", &[1], &format!("add {}", member_list(&[2])));
         cluster.run("member", &[1], "promote 2");

@@ -20,6 +20,22 @@ const LONGEST_LINKS: Range<Duration> = Duration::from_millis(250)..Duration::fro
 /// With this delay, servers stay connected, but every election times out before its votes arrive.
 const TOO_LONG_LINKS: Range<Duration> = Duration::from_millis(350)..Duration::from_millis(351);
 
+#[test]
+fn the_list_shows_the_release_of_each_member_that_answers() {
+    simulate(PLAIN, |cluster| {
+        cluster.start(ALL);
+        cluster.kill(3);
+
+        let release = env!("CARGO_PKG_VERSION");
+        let expected = format!(
+            "1=10.0.0.1:7001  release {release}\n\
+             2=10.0.0.2:7001  release {release}\n\
+             3=10.0.0.3:7001  no answer\n"
+        );
+        assert_eq!(cluster.run("member", &[1], "list"), expected);
+    });
+}
+
 /// Server 4 was started with `--cluster` instead of `--join`.
 #[test]
 fn a_server_of_another_cluster_is_not_added() {

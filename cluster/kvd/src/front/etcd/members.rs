@@ -143,9 +143,7 @@ fn error_status(problem: &Problem) -> Status {
         Problem::NoMajority | Problem::Last(_) => {
             failed("re-configuration failed due to not enough started members")
         }
-        Problem::OlderBuild(_) | Problem::Rejected(_) => {
-            Status::failed_precondition(format!("kvd: {problem}"))
-        }
+        Problem::Rejected(_) => Status::failed_precondition(format!("kvd: {problem}")),
         Problem::Unknown => Status::unavailable(UNHEALTHY),
     }
 }

@@ -277,7 +277,7 @@ fn all_servers_move_at_once() {
 
     // The log has the new addresses, too.
     servers.wait_until("the members are listed at their new addresses", || {
-        servers.kv_member(&["list"]).trim() == members.join("\n")
+        servers.listed_members() == members
     });
 }
 
@@ -307,7 +307,7 @@ fn a_new_cluster_starts_from_a_remaining_directory() {
         servers.run(id);
     }
     assert_serves_marker(&servers, "the new cluster serves");
-    assert_eq!(servers.kv_member(&["list"]).trim(), members.join("\n"));
+    assert_eq!(servers.listed_members(), members);
 
     servers.run(7);
     servers.kv_member(&["replace", "5", &servers.member_entry(7)]);

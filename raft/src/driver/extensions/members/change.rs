@@ -41,8 +41,9 @@ pub enum ChangeError {
     /// The id belongs to a member with a different address. Nothing has changed.
     #[error("{0} is a member already")]
     Exists(ServerId),
-    /// This member does not support membership changes. Nothing has changed.
-    #[error("{0} runs an older build without membership changes: upgrade it first")]
+    /// This member was started with fixed members, so it could not follow a change. Nothing has
+    /// changed. Servers exchange this type, so the variant keeps its name.
+    #[error("{0} has fixed members: restart it with a `Directory` first")]
     OlderBuild(ServerId),
     /// The change was not confirmed in time, and may or may not take effect later. List the members
     /// to find out.

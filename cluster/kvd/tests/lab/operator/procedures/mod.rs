@@ -336,5 +336,6 @@ pub fn is_listed(list: &str, id: u32) -> bool {
 
 /// Whether the output of `member list` has `server`, written as `ID=ADDRESS`, as a voter.
 pub fn is_voter(list: &str, server: &str) -> bool {
-    list.lines().any(|line| line == server)
+    // Two spaces precede the release. A learner has a remark before them.
+    list.lines().any(|line| line.starts_with(&format!("{server}  ")))
 }
