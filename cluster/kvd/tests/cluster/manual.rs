@@ -1,8 +1,9 @@
 //! The procedures of `docs/servers`, run exactly as they are written.
 //!
 //! The tests name each procedure by its heading. [`pages`] extracts its commands, and [`Machines`]
-//! runs them on imitated machines. Meanwhile a client writes, and at the end of each procedure
-//! every acknowledged write must be there. `CLUSTER_RUNS=20` follows the manual 20 times.
+//! runs them on imitated machines, and compares their output with the page. Meanwhile a client
+//! writes, and at the end of each procedure every acknowledged write must be there.
+//! `CLUSTER_RUNS=20` follows the manual 20 times.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -37,7 +38,7 @@ const FINAL_MEMBERS: &[u32] = &[1, 2, 4];
 const AS_NAMED: &[u32] = &[];
 
 /// The headings that are needed more than once.
-const ROLL_OUT: &str = "Restart, and roll out a new build";
+const ROLL_OUT: &str = "Roll out a build";
 const ADD_SERVERS: &str = "Add servers";
 const INSTALL_CERTIFICATES: &str = "Install certificates";
 
@@ -88,7 +89,7 @@ fn a_ca_from_openssl_works_with_certificates_from_openssl() {
     machines.run(OPERATOR, &[create_ca.to_owned(), expect_refusal.to_owned()]);
 
     // Two servers, so that each also presents its certificate as a client.
-    let example = pages::commands_of_block("Use your own CA", "openssl").join("\n");
+    let example = pages::block("Use your own CA", "openssl").commands.join("\n");
     for (name, address) in
         [("server-1", ",IP:127.0.0.1"), ("server-2", ",IP:127.0.0.1"), ("client", "")]
     {
@@ -108,10 +109,7 @@ fn a_single_server_becomes_three() {
     machines.set_up(1, Membership::Listed(&[1]));
     let load = Load::start(&machines, Crashes::None);
 
-    // Wait for the server with the command that the manual uses after a restart.
-    let mut wait_until_ready = pages::commands_of_block(ROLL_OUT, "/readyz");
-    wait_until_ready.retain(|command| command.contains("/readyz"));
-    machines.run(1, &wait_until_ready);
+    wait_until_ready(&machines, 1);
 
     for id in [2, 3] {
         machines.set_up(id, Membership::Joining);
@@ -123,6 +121,13 @@ fn a_single_server_becomes_three() {
     assert_has_keys(&machines, ADD_SERVERS, &keys);
 }
 
+/// Waits for a server with the command that the manual uses after a restart.
+fn wait_until_ready(machines: &Machines, id: u32) {
+    let mut commands = pages::block(ROLL_OUT, "/readyz").commands;
+    commands.retain(|command| command.contains("/readyz"));
+    machines.run(id, &commands);
+}
+
 /// The manual adds server 5 through servers 1 and 2. These commands add `id` through server 1.
 fn commands_to_add(id: u32) -> Vec<String> {
     let adapt = |command: String| {
@@ -131,7 +136,7 @@ fn commands_to_add(id: u32) -> Vec<String> {
             .replace("promote 5", &format!("promote {id}"))
             .replace(",10.0.0.2:7001", "")
     };
-    pages::commands_of_block(ADD_SERVERS, "member add").into_iter().map(adapt).collect()
+    pages::block(ADD_SERVERS, "member add").commands.into_iter().map(adapt).collect()
 }
 
 // ---- The whole manual ----
@@ -139,6 +144,7 @@ fn commands_to_add(id: u32) -> Vec<String> {
 fn follow_whole_manual(crashes: Crashes) {
     for _ in 0..number_from_env("CLUSTER_RUNS").unwrap_or(1) {
         let mut walkthrough = Walkthrough::set_up(crashes);
+        walkthrough.look_at_servers();
         walkthrough.maintain_servers();
         walkthrough.change_members();
         walkthrough.back_up();
@@ -163,6 +169,19 @@ impl Walkthrough {
         }
         write_greeting(&machines);
         Walkthrough { machines, crashes, keys: Vec::new() }
+    }
+
+    /// Follows the procedures whose output needs all servers to be healthy.
+    fn look_at_servers(&self) {
+        for &id in FIRST_MEMBERS {
+            wait_until_ready(&self.machines, id);
+        }
+        self.machines.run_block(OPERATOR, &pages::block(pages::SET_UP, "status"));
+        for heading in
+            ["Check a server", "Take a snapshot on every server", "Inspect a data directory"]
+        {
+            self.machines.follow(heading, AS_NAMED);
+        }
     }
 
     /// Follows the procedures that keep the same members.
@@ -204,7 +223,7 @@ impl Walkthrough {
         self.machines.run(OPERATOR, &[create_certs.to_owned()]);
 
         self.machines.set_up(4, Membership::Joining);
-        self.follow_under_load("Replace a machine", FIRST_MEMBERS);
+        self.follow_under_load(pages::REPLACE_SERVER, FIRST_MEMBERS);
         self.machines.record_removal(3);
 
         self.machines.set_up(5, Membership::Joining);

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use kvd::client::Credentials;
 use rig::{Folder, Ports};
 
-use crate::manual_pages::{self as pages, Place};
+use crate::manual_pages::{self as pages, Block, Place};
 
 /// The id of the operator's own machine, which runs no server.
 pub const OPERATOR: u32 = 0;
@@ -128,7 +128,7 @@ impl Machines {
             servers: Vec::new(),
         };
         std::fs::create_dir_all(machines.root(OPERATOR)).unwrap();
-        machines.run(OPERATOR, &pages::commands_of_block(pages::SET_UP, "kvd certs"));
+        machines.run_block(OPERATOR, &pages::block(pages::SET_UP, "kvd certs"));
         machines
     }
 
@@ -137,11 +137,11 @@ impl Machines {
         std::fs::create_dir_all(self.root(id).join("data")).unwrap();
         self.deliver_files(id);
         self.configure(id, membership);
-        self.run(id, &pages::commands_of_block(pages::SET_UP, "useradd"));
+        self.run_block(id, &pages::block(pages::SET_UP, "useradd"));
         if let Membership::Listed(_) = membership {
-            self.run(id, &pages::commands_of_block(pages::SET_UP, "kvd init"));
+            self.run_block(id, &pages::block(pages::SET_UP, "kvd init"));
         }
-        self.run(id, &pages::commands_of_block(pages::SET_UP, "systemctl enable"));
+        self.run_block(id, &pages::block(pages::SET_UP, "systemctl enable"));
         self.servers.push(Server { id, address: self.addresses[id as usize].to_string() });
     }
 
@@ -163,14 +163,14 @@ impl Machines {
 
     /// Writes a server's configuration file.
     pub fn configure(&self, id: u32, membership: Membership<'_>) {
-        let mut file = pages::server_options(id);
-        match membership {
+        let file = match membership {
             Membership::Listed(members) => {
-                file.push_str("[cluster]\n");
+                let mut file = pages::listed_server_options(id) + "[cluster]\n";
                 file.extend(members.iter().map(|id| format!("{id} = \"10.0.0.{id}:7001\"\n")));
+                file
             }
-            Membership::Joining => file.push_str(pages::join_option()),
-        }
+            Membership::Joining => pages::joining_server_options(id),
+        };
         std::fs::write(self.root(id).join("kvd.toml"), self.localise(id, &file)).unwrap();
     }
 
@@ -211,26 +211,47 @@ impl Machines {
         for block in pages::blocks(heading) {
             println!("{heading}: {}", block.introduction);
             match block.place() {
-                Place::Server(id) => self.run(id, &block.commands),
-                Place::Operator => self.run(OPERATOR, &block.commands),
-                Place::AllInTurn => self.run_on_each(all, &block.commands),
-                Place::AllInLockstep => {
-                    for command in block.commands {
-                        self.run_on_each(all, &[command]);
+                Place::Server(id) => self.run_block(id, &block),
+                Place::Operator => self.run_block(OPERATOR, &block),
+                Place::AllInTurn => {
+                    for &id in all {
+                        self.run_block(id, &block);
                     }
                 }
+                Place::AllInLockstep => self.run_in_lockstep(all, &block),
             }
         }
     }
 
-    fn run_on_each(&self, ids: &[u32], commands: &[String]) {
-        for &id in ids {
-            self.run(id, commands);
+    /// Runs a block on one machine, and checks its output.
+    pub fn run_block(&self, id: u32, block: &Block) {
+        let printed = self.run(id, &block.commands);
+        self.check_output(id, block, &printed);
+    }
+
+    /// Runs each command of a block on all of these machines before the next one.
+    fn run_in_lockstep(&self, ids: &[u32], block: &Block) {
+        let mut outputs = vec![String::new(); ids.len()];
+        for command in &block.commands {
+            for (&id, printed) in ids.iter().zip(&mut outputs) {
+                *printed += &self.run(id, std::slice::from_ref(command));
+            }
+        }
+        for (&id, printed) in ids.iter().zip(&outputs) {
+            self.check_output(id, block, printed);
         }
     }
 
-    /// Runs commands on a machine, as one script that must succeed.
-    pub fn run(&self, id: u32, commands: &[String]) {
+    /// Checks that machine `id` has printed each line that the manual shows, apart from numbers.
+    fn check_output(&self, id: u32, block: &Block, printed: &str) {
+        for line in &block.output {
+            let expected = pages::shape(&self.localise(id, line));
+            assert!(pages::shape(printed).contains(&expected), "no {line:?} in:\n{printed}");
+        }
+    }
+
+    /// Runs commands on a machine, as one script that must succeed. Returns its standard output.
+    pub fn run(&self, id: u32, commands: &[String]) -> String {
         let script = self.localise(id, &commands.join("\n"));
         let inherited_path = std::env::var("PATH").unwrap_or_default();
         let output = Command::new("timeout")
@@ -242,6 +263,7 @@ impl Machines {
             .output()
             .unwrap();
         assert!(output.status.success(), "machine {id}: {script}\n{}", rig::text(&output));
+        String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
     /// Replaces the manual's paths and addresses in `text` with those of machine `id`.

@@ -3,20 +3,27 @@
 //! A procedure is a section or a subsection, with commands in `console` blocks. The paragraph
 //! before a block says where to run it, and [`Place`] lists the phrases that are recognised.
 
-const MEMBERS_PAGE: &str = include_str!("../../../../docs/servers/members.md");
-const OPERATE_PAGE: &str = include_str!("../../../../docs/servers/operate.md");
-const BACKUP_PAGE: &str = include_str!("../../../../docs/servers/backup.md");
-const REPAIR_PAGE: &str = include_str!("../../../../docs/servers/repair.md");
-const PAGES: [&str; 4] = [MEMBERS_PAGE, OPERATE_PAGE, BACKUP_PAGE, REPAIR_PAGE];
+const PAGES: [&str; 7] = [
+    include_str!("../../../../docs/servers/operate.md"),
+    include_str!("../../../../docs/servers/monitor.md"),
+    include_str!("../../../../docs/servers/rollout.md"),
+    include_str!("../../../../docs/servers/certificates.md"),
+    include_str!("../../../../docs/servers/members.md"),
+    include_str!("../../../../docs/servers/backup.md"),
+    include_str!("../../../../docs/servers/repair.md"),
+];
 
 /// The heading of the section that installs a cluster and shows its configuration file.
-pub const SET_UP: &str = "Set up three machines";
+pub const SET_UP: &str = "Set up three servers";
+
+/// The heading of the section that shows the configuration file of a server that joins.
+pub const REPLACE_SERVER: &str = "Replace a server";
 
 /// Opens and closes a block of code in Markdown.
 const FENCE: &str = "```";
 
 /// The prompts of root and of an ordinary user. A line without one is a command's output.
-const PROMPTS: [char; 2] = ['#', '$'];
+const PROMPTS: [&str; 2] = ["# ", "$ "];
 
 /// Where the commands of a block run, according to the paragraph before it.
 pub enum Place {
@@ -24,7 +31,7 @@ pub enum Place {
     Server(u32),
     /// It ends with "folder `certs`:", which only the operator's own machine has.
     Operator,
-    /// It ends with "on all machines before the next one:", so they advance command by command.
+    /// It ends with "on all hosts before the next one:", so they advance command by command.
     AllInLockstep,
     /// With any other ending, one machine runs the whole block before the next one begins.
     AllInTurn,
@@ -36,21 +43,26 @@ pub struct Block {
     pub introduction: String,
     /// The commands, without their prompts.
     pub commands: Vec<String>,
+    /// The lines that they print.
+    pub output: Vec<String>,
 }
 
 impl Block {
     /// Parses the `code` between two fences, which follows `prose`. Returns `None` unless it is a
     /// `console` block.
     fn parse(prose: &str, code: &str) -> Option<Block> {
-        let commands = code
-            .strip_prefix("console")?
-            .replace("\\\n", "")
-            .lines()
-            .filter_map(|line| line.split_once(PROMPTS))
-            .map(|(_indent, command)| command.to_owned())
-            .collect();
+        let transcript = code.strip_prefix("console")?.replace("\\\n", "");
+        let mut commands = Vec::new();
+        let mut output = Vec::new();
+        for line in transcript.lines().map(str::trim).filter(|line| !line.is_empty()) {
+            match PROMPTS.iter().find_map(|prompt| line.strip_prefix(prompt)) {
+                Some(command) => commands.push(command.to_owned()),
+                None => output.push(line.to_owned()),
+            }
+        }
+
         let last_paragraph = prose.trim().rsplit("\n\n").next().unwrap_or_default();
-        Some(Block { introduction: last_paragraph.replace('\n', " "), commands })
+        Some(Block { introduction: last_paragraph.replace('\n', " "), commands, output })
     }
 
     pub fn place(&self) -> Place {
@@ -58,7 +70,7 @@ impl Block {
             Place::Server(id.trim_end_matches(':').parse().expect("an id ends the paragraph"))
         } else if self.introduction.ends_with("folder `certs`:") {
             Place::Operator
-        } else if self.introduction.ends_with("on all machines before the next one:") {
+        } else if self.introduction.ends_with("on all hosts before the next one:") {
             Place::AllInLockstep
         } else {
             Place::AllInTurn
@@ -66,13 +78,13 @@ impl Block {
     }
 }
 
-/// The text of the first section whose heading begins with `heading`.
+/// The text of the section with this `heading`.
 fn section(heading: &str) -> &'static str {
     PAGES
         .iter()
         .flat_map(|page| page.split("\n## "))
         .flat_map(|section| section.split("\n### "))
-        .find(|section| section.starts_with(heading))
+        .find(|section| section.lines().next() == Some(heading))
         .unwrap_or_else(|| panic!("the manual has no section {heading:?}"))
 }
 
@@ -88,26 +100,38 @@ pub fn blocks(heading: &str) -> Vec<Block> {
     blocks
 }
 
-/// The commands of the first block in a section that mentions `keyword` in one of them.
-pub fn commands_of_block(heading: &str, keyword: &str) -> Vec<String> {
+/// The first block in a section that mentions `keyword` in one of its commands.
+pub fn block(heading: &str, keyword: &str) -> Block {
     blocks(heading)
         .into_iter()
-        .map(|block| block.commands)
-        .find(|commands| commands.iter().any(|command| command.contains(keyword)))
+        .find(|block| block.commands.iter().any(|command| command.contains(keyword)))
         .unwrap_or_else(|| panic!("{heading:?} has no command with {keyword:?}"))
 }
 
+/// The `kvd.toml` that a section shows.
+fn configuration(heading: &str) -> &'static str {
+    let mut parts = section(heading).split(FENCE);
+    parts.find_map(|code| code.strip_prefix("toml")).expect("the section shows kvd.toml")
+}
+
 /// The manual's `kvd.toml` up to its list of members, adapted to server `id`.
-pub fn server_options(id: u32) -> String {
-    let mut parts = section(SET_UP).split(FENCE);
-    let file = parts.find_map(|code| code.strip_prefix("toml")).expect("the manual shows kvd.toml");
-    let (options, _members) = file.split_once("[cluster]").expect("kvd.toml lists the members");
+pub fn listed_server_options(id: u32) -> String {
+    let (options, _members) =
+        configuration(SET_UP).split_once("[cluster]").expect("kvd.toml lists the members");
     options.replace("id = 1", &format!("id = {id}"))
 }
 
-/// The line of `kvd.toml` that a joining server has in place of the list of members. The manual
-/// shows it as inline code.
-pub fn join_option() -> &'static str {
-    let mut spans = MEMBERS_PAGE.split('`');
-    spans.find(|code| code.starts_with("join = ")).expect("the manual shows the option `join`")
+/// The manual's `kvd.toml` for a server that joins, adapted to server `id`.
+pub fn joining_server_options(id: u32) -> String {
+    configuration(REPLACE_SERVER).replace("id = 4", &format!("id = {id}"))
+}
+
+/// `text` without what differs between two runs of a command: each number becomes 0, and each gap
+/// one space.
+pub fn shape(text: &str) -> String {
+    let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let mut shape: Vec<char> =
+        words.chars().map(|letter| if letter.is_ascii_digit() { '0' } else { letter }).collect();
+    shape.dedup_by(|next, previous| *next == '0' && *previous == '0');
+    shape.into_iter().collect()
 }

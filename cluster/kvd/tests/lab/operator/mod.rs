@@ -6,7 +6,7 @@
 //!                      ▲                              │ simulated directories and connections
 //!                      └────── advice, exit codes, /readyz ┘
 //! ```
-//! The operator follows the procedures of docs/servers/operate.md, makes the usual mistakes, undoes
+//! The operator follows the procedures of docs/servers, makes the usual mistakes, undoes
 //! them, and follows the servers' advice. It uses its knowledge of which directory is correct only
 //! when the advice is `Choose`. After each step, all members must become ready again.
 //!
