@@ -96,9 +96,7 @@ fn a_ca_from_openssl_works_with_certificates_from_openssl() {
         machines
             .run(OPERATOR, &[example.replace("server-1", name).replace(",IP:10.0.0.1", address)]);
     }
-    for id in [1, 2] {
-        machines.set_up(id, Membership::Listed(&[1, 2]));
-    }
+    machines.set_up_cluster(&[1, 2]);
     write_greeting(&machines);
 }
 
@@ -106,13 +104,13 @@ fn a_ca_from_openssl_works_with_certificates_from_openssl() {
 #[test]
 fn a_single_server_becomes_three() {
     let mut machines = Machines::new();
-    machines.set_up(1, Membership::Listed(&[1]));
+    machines.set_up_cluster(&[1]);
     let load = Load::start(&machines, Crashes::None);
 
     wait_until_ready(&machines, 1);
 
     for id in [2, 3] {
-        machines.set_up(id, Membership::Joining);
+        machines.set_up_joining(id);
         machines.run(OPERATOR, &commands_to_add(id));
     }
 
@@ -164,9 +162,7 @@ impl Walkthrough {
     /// Installs three servers, and waits until they accept a write.
     fn set_up(crashes: Crashes) -> Walkthrough {
         let mut machines = Machines::new();
-        for &id in FIRST_MEMBERS {
-            machines.set_up(id, Membership::Listed(FIRST_MEMBERS));
-        }
+        machines.set_up_cluster(FIRST_MEMBERS);
         write_greeting(&machines);
         Walkthrough { machines, crashes, keys: Vec::new() }
     }
@@ -222,11 +218,11 @@ impl Walkthrough {
         let create_certs = "kvd certs certs --cluster 4=10.0.0.4:7001,5=10.0.0.5:7001";
         self.machines.run(OPERATOR, &[create_certs.to_owned()]);
 
-        self.machines.set_up(4, Membership::Joining);
+        self.machines.set_up_joining(4);
         self.follow_under_load(pages::REPLACE_SERVER, FIRST_MEMBERS);
         self.machines.record_removal(3);
 
-        self.machines.set_up(5, Membership::Joining);
+        self.machines.set_up_joining(5);
         self.follow_under_load(ADD_SERVERS, FIRST_MEMBERS);
         self.follow_under_load("Remove a server", FIRST_MEMBERS);
         self.machines.record_removal(5);

@@ -132,15 +132,31 @@ impl Machines {
         machines
     }
 
-    /// Prepares a machine, and starts its server.
-    pub fn set_up(&mut self, id: u32, membership: Membership<'_>) {
+    /// Creates a cluster of these members. As in the manual, all get `init` before any starts.
+    pub fn set_up_cluster(&mut self, members: &[u32]) {
+        for &id in members {
+            self.install(id, Membership::Listed(members));
+            self.run_block(id, &pages::block(pages::SET_UP, "kvd init"));
+        }
+        for &id in members {
+            self.start(id);
+        }
+    }
+
+    /// Prepares a further machine, and starts its server, which waits to be added.
+    pub fn set_up_joining(&mut self, id: u32) {
+        self.install(id, Membership::Joining);
+        self.start(id);
+    }
+
+    fn install(&self, id: u32, membership: Membership<'_>) {
         std::fs::create_dir_all(self.root(id).join("data")).unwrap();
         self.deliver_files(id);
         self.configure(id, membership);
         self.run_block(id, &pages::block(pages::SET_UP, "useradd"));
-        if let Membership::Listed(_) = membership {
-            self.run_block(id, &pages::block(pages::SET_UP, "kvd init"));
-        }
+    }
+
+    fn start(&mut self, id: u32) {
         self.run_block(id, &pages::block(pages::SET_UP, "systemctl enable"));
         self.servers.push(Server { id, address: self.addresses[id as usize].to_string() });
     }

@@ -38,7 +38,7 @@ pub const MIN_FAULT_TOLERANT: usize = 3;
 
 /// Starting and restarting the cluster.
 impl World {
-    /// "Set up three machines", with any number of servers. They start within a few seconds of each
+    /// "Set up three servers", with any number of servers. They start within a few seconds of each
     /// other.
     pub fn bootstrap(&mut self, servers: u32, fault: Option<Fault>) {
         self.note("bootstraps the cluster");
@@ -110,7 +110,7 @@ impl World {
         }
     }
 
-    /// "Restart, and roll out a new build".
+    /// "Roll out a build".
     pub fn roll_out(&mut self) {
         for index in self.members() {
             self.stop(index);
@@ -146,7 +146,7 @@ impl World {
 
 /// Replacing, adding and removing servers.
 impl World {
-    /// "Replace a machine", where the new one takes over the address and the id of the dead one.
+    /// "Replace a server", where the new one takes over the address and the id of the dead one.
     pub fn replace_in_place(&mut self, step: &Step, count: usize) {
         let first = self.choose(step.who);
         if self.members().len() < MIN_FAULT_TOLERANT {
@@ -185,7 +185,7 @@ impl World {
         index
     }
 
-    /// "Replace a machine".
+    /// "Replace a server".
     pub fn replace_machine(&mut self, step: &Step, is_dead: bool) {
         let old = self.choose(step.who);
         let count = self.members().len();
