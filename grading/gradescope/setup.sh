@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Prepares the image of a Gradescope autograder: Gradescope runs this once, with a network, after it
-# has unpacked autograder.zip to /autograder/source. docs/teaching/grading.md says how to make that
-# file.
+# has unpacked autograder.zip to /autograder/source. The script `pack` beside this one makes that
+# file (docs/teaching/gradescope.md).
 set -euo pipefail
 source=${AUTOGRADER:-/autograder}/source
 

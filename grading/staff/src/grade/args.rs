@@ -32,7 +32,7 @@ pub struct GradeArgs {
     pub(super) again: Option<String>,
 
     // The class and its gradebook.
-    /// The file with deadlines, late days, extensions and teams (docs/teaching/submissions.md)
+    /// The file with deadlines, late days, extensions and teams (docs/teaching/deadlines.md)
     #[arg(long)]
     pub(super) term: Option<PathBuf>,
     /// Grade without deadlines, although the results in --out were graded with a term file

@@ -203,9 +203,10 @@ fn pack(course: &Course) -> (String, Option<ZipArchive<File>>) {
 
 #[test]
 fn an_archive_has_the_tests_that_the_class_has() {
-    let has_zip = isolated("sh").args(["-c", "zip -v && unzip -v"]).output().unwrap().status;
-    if !has_zip.success() {
-        return println!("SKIPPED: zip or unzip is not installed");
+    for tool in ["zip", "unzip"] {
+        if isolated(tool).arg("-v").output().is_err() {
+            return println!("SKIPPED: {tool} is not installed");
+        }
     }
     if !has_git() {
         return;

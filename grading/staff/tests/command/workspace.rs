@@ -67,7 +67,7 @@ fn no_source_includes_a_grade_file() {
     }
 }
 
-/// Runs the commands of "Grade on GitHub" on a copy of our workflows.
+/// Runs the first commands of "Grade on GitHub" on a copy of our workflows.
 #[test]
 fn a_private_copy_for_grading_has_no_other_workflow() {
     let root = handout::root().unwrap();
@@ -79,9 +79,9 @@ fn a_private_copy_for_grading_has_no_other_workflow() {
         }
     }
 
-    let manual = read("docs/teaching/grading.md");
-    let (_, section) = manual.split_once("## Grade on GitHub").unwrap();
-    for line in section.lines().filter_map(|line| line.strip_prefix("$ ")) {
+    let manual = read("docs/teaching/github.md");
+    let first_block = manual.split("```").nth(1).unwrap();
+    for line in first_block.lines().filter_map(|line| line.strip_prefix("$ ")) {
         let status = isolated("sh").args(["-c", line]).current_dir(copy.path("")).status();
         assert!(status.unwrap().success(), "{line}");
     }
