@@ -122,7 +122,9 @@ fn start_placed_operations(fixture: &Fixture, schedule: &Schedule) {
         let fixture = fixture.clone();
         tester::spawn(move || {
             let clerk = fixture.make_clerk();
-            clerk.client().connect_to(&[STORE_SERVER, ServerName::new(FAULTY_GID, server)]);
+            let server = ServerName::new(FAULTY_GID, server);
+            clerk.client().connect_to(&[STORE_SERVER, server]);
+            clerk.client().pin_to(Some(server));
             match value {
                 Some(number) => write_number(&fixture, &clerk, number),
                 None => drop(fixture.kv.get(&clerk, KEY)),

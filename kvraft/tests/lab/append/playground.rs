@@ -29,10 +29,8 @@ impl Service for AppendHarness {
         AppendHarness::make_clerk(self)
     }
 
-    fn make_clerk_to(&self, server: usize) -> (TestClerk, Client) {
-        let clerk = AppendHarness::make_clerk_to(self, &[server]);
-        let client = clerk.client().clone();
-        (clerk, client)
+    fn client_of(clerk: &TestClerk) -> &Client {
+        clerk.client()
     }
 
     fn read(&self, clerk: &TestClerk) {

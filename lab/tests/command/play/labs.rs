@@ -52,6 +52,40 @@ fn the_first_view_tells_and_draws_the_operations_that_the_user_places() {
     }
 }
 
+/// A clerk has its servers in a random order, and must not try the others first. The clerk of lab 5
+/// needs a round trip to the store before it can call a group.
+#[test]
+fn a_placed_operation_reaches_its_server_when_it_is_drawn() {
+    /// For each placed operation, the server that its first call has reached within 10 ms.
+    const FIRST_SERVERS: &str = "ran.placed.map(({ at_ms }) => {
+        const op = placedOps().find((op) => Math.abs(op.t - timeOf(at_ms)) <= SHIFT);
+        const call = calls.find((c) => c.from === op.lane && targets().includes(lanes[c.to]));
+        const isOnTime = call.arrived !== null && call.arrived - op.t < 10 * MS;
+        return isOnTime ? numberOf(who(call.to)) : null;
+    })";
+    let servers = [0, 1, 2, 2, 1, 0];
+    let placed: Vec<_> = (0..)
+        .zip(servers)
+        .map(|(n, server)| json!({ "at_ms": 713 + 40 * n, "server": server, "value": 100 + n }))
+        .collect();
+
+    for part in ["4c", "kv3a", "5"] {
+        let Some(mut page) = Page::open_with(&[part]) else { return };
+        page.change(&format!("p.placed = {}", json!(placed)));
+        assert_eq!(page.value(FIRST_SERVERS), json!(servers), "{part}");
+        assert_eq!(page.value("D.verdict"), "pass", "{part}");
+        assert!(!page.text_of("story").contains("ErrMaybe"), "{part}: no message is lost");
+    }
+}
+
+#[test]
+fn a_refusal_is_quoted_in_its_step() {
+    let Some(mut page) = Page::open() else { return };
+    page.change("p.placed = [{ at_ms: 2013, server: (pinned.server + 1) % 3, value: 100 }]");
+    let story = page.text_of("story");
+    assert!(story.contains("gets “this server is not the leader"), "{story}");
+}
+
 #[test]
 fn lab_5_refuses_what_its_test_cannot_do() {
     let Some(mut page) = Page::open_with(&["5"]) else { return };
