@@ -36,7 +36,7 @@ pub struct Experiment {
     pub chapter: String,
     pub lab_test: LabTest,
     /// Phrases that the story of the scene must all contain. The page marks the step with the
-    /// first one as the cause.
+    /// first one as the cause, so that step must not occur with the correct code.
     pub fails_with: Vec<String>,
     /// The edits behind the experiment's switch.
     pub edits: Vec<Edit>,

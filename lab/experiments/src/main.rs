@@ -216,8 +216,19 @@ fn find_discrepancy(experiment: &Experiment, correct: &Story, changed: &Story) -
     if changed.harm.is_none() {
         return Some(format!("The change harms nobody, although it should:\n{text}"));
     }
-    let missing = experiment.fails_with.iter().find(|words| !text.contains(*words))?;
-    Some(format!("The story does not say {missing:?}:\n{text}"))
+    if let Some(missing) = experiment.fails_with.iter().find(|words| !text.contains(*words)) {
+        return Some(format!("The story does not say {missing:?}:\n{text}"));
+    }
+
+    let phrase = experiment.fails_with.first()?;
+    let blamed = &changed.steps.iter().find(|step| step.text.contains(phrase))?.text;
+    let is_correct = correct.steps.iter().any(|step| step.text == *blamed);
+    is_correct.then(|| {
+        format!(
+            "The page blames a step that the correct code takes too: {blamed}\n\
+             Begin `fails with:` with a phrase of the first step that is wrong."
+        )
+    })
 }
 
 /// Breaks a line between words. The continuation is indented further than its beginning.
@@ -252,5 +263,10 @@ mod tests {
         assert!(discrepancy(&harmed, &harmed).unwrap().contains("even without the change"));
         let other = story("S1 panics", Some("two leaders"));
         assert!(discrepancy(&fine, &other).unwrap().contains("does not say \"votes twice\""));
+
+        let shared_step = "S1 votes twice, but not for two leaders";
+        let correct = story(shared_step, None);
+        let changed = story(shared_step, Some("a write is lost"));
+        assert!(discrepancy(&correct, &changed).unwrap().contains("the correct code takes too"));
     }
 }
