@@ -433,3 +433,28 @@ fn a_long_history_stays_smooth() {
         page.len()
     );
 }
+
+/// The checker numbers these clients from 0, so its "client 2" is the row `c3`.
+#[test]
+fn the_explanation_calls_clients_as_their_rows_do() {
+    let history = json_lines(&[
+        r#""op":"write","value":1"#,
+        r#""op":"write","value":2"#,
+        r#""op":"read","value":1"#,
+    ]);
+    let lines = history.lines().zip(["c1", "c2", "c3"]).map(|(line, name)| {
+        let mut operation: serde_json::Value = serde_json::from_str(line).unwrap();
+        operation["client"] = json!(name);
+        format!("{operation}\n")
+    });
+    let history = write_file("rows.jsonl", &lines.collect::<String>());
+    let page = write_file("rows.html", "");
+    porcupine(&["check", &history, "--explain", "--html", &page]).prints("client 2: read");
+
+    let Some(mut browser) = Browser::start() else { return };
+    browser.call("Page.navigate", json!({ "url": format!("file://{page}") }));
+    browser.wait_for("!!document.getElementById('details')?.textContent");
+    assert_eq!(browser.value("D.names"), json!(["c1", "c2", "c3"]));
+    let shown = browser.value("select(null), $('details').textContent").to_string();
+    assert!(shown.contains("] client c3: read") && !shown.contains("client 2"), "{shown}");
+}

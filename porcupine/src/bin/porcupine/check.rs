@@ -254,20 +254,42 @@ impl Check<'_> {
         let with_orders = check_operations_verbose(model, &history.operations, options)?;
         let report = if with_orders.verdict() == report.verdict() { &with_orders } else { report };
 
-        let mut text = explanation.map(|found| found.text.clone()).unwrap_or_default();
+        // A client that goes on under a new number after a timeout keeps its name.
+        let name_of = |client| {
+            let name = notes.name_of(notes.client_of(client))?;
+            Some(name.trim_matches('"').to_owned())
+        };
+
+        let mut text = String::new();
+        for line in explanation.iter().flat_map(|found| found.text.lines()) {
+            text += &with_client_name(line, &name_of).unwrap_or_else(|| line.to_owned());
+            text.push('\n');
+        }
         if let Some(weaker) = summary.weaker {
             text += &weaker.text();
         }
+        for line in summary.legend {
+            text += &format!("{}\n", one_line(line));
+        }
+
         let style = PictureOptions {
             title: &self.file.display().to_string(),
             marked: explanation.map(|found| found.operations.as_slice()).unwrap_or_default(),
             text: &text,
             annotations: self.annotations,
         };
-        let name_of = |client| notes.name_of(client).map(|name| name.trim_matches('"').to_owned());
         let source = Source { name_of: &name_of, lines: &history.lines };
         Ok(picture_of_file(model, &history.operations, report, &style, &source))
     }
+}
+
+/// Rewrites a line of an explanation, such as `[20, 30] client 2: read: 1`, with the name that the
+/// client's row has on the page. `None` if the line has no client, or the client has no name.
+fn with_client_name(line: &str, name_of: &dyn Fn(i64) -> Option<String>) -> Option<String> {
+    let (times, rest) = line.split_once("] client ")?;
+    let (number, operation) = rest.split_once(": ")?;
+    let name = name_of(number.parse().ok()?)?;
+    Some(format!("{times}] client {}: {operation}", one_line(&name)))
 }
 
 /// Adds the line of the offending entry to an error. `lines` has the line of each entry.
