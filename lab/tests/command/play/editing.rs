@@ -131,6 +131,44 @@ fn a_reload_keeps_the_schedule() {
 }
 
 #[test]
+fn after_a_reload_the_hint_counts_from_the_last_fault() {
+    let Some(mut page) = Page::open() else { return };
+    let leader = page.marker_server().as_u64().unwrap();
+    page.value(&format!("act('c', {{ server: {}, at: 1000 }})", (leader + 1) % 3));
+    page.value(&format!("act('c', {{ server: {leader}, at: 3000 }})"));
+    page.reload();
+
+    let election_s = page.number("leaders().at(-1).t / 1e9 - 3");
+    assert!(page.hint().contains(&format!("took over after {election_s:.2} s")), "{}", page.hint());
+}
+
+#[test]
+fn after_a_reload_a_key_acts_where_the_mouse_has_stayed() {
+    let Some(mut page) = Page::open() else { return };
+    let follower = (page.marker_server().as_u64().unwrap() + 1) % 3;
+    page.click_lane(follower as usize, 3000);
+
+    page.reload();
+    page.press("c", NO_MODIFIER);
+    assert_eq!(page.schedule()["faults"][0]["who"]["server"], follower);
+    assert!((2975..3025).contains(&page.first_fault_start_ms()), "exact to a few pixels");
+}
+
+#[test]
+fn a_short_fault_can_be_moved_and_made_longer() {
+    let Some(mut page) = Page::open() else { return };
+    page.click_tool("crash");
+    page.change("p.faults[0].lasts_ms = 100");
+
+    page.drag_block(100.0);
+    assert!(page.first_fault_start_ms() > MARKER_START_MS + 200);
+    assert_eq!(page.first_fault_duration_ms(), 100);
+
+    page.drag_end_of_block(100.0);
+    assert!(page.first_fault_duration_ms() > 300);
+}
+
+#[test]
 fn a_rebuild_is_not_credited_with_an_earlier_change() {
     let Some(mut page) = Page::open() else { return };
     page.click_tool("crash");

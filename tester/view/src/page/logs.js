@@ -143,6 +143,18 @@ function logTable(servers, t, limit) {
   return table;
 }
 
+// Where a time lies among the steps. The logs keep changing after a step, so the caption must tell
+// the moment of a step from the time that follows it.
+function placeInStory(t) {
+  const passed = steps.filter((step) => step.t <= t);
+  const step = passed.includes(selected) ? selected : passed.at(-1);
+  if (!step) return "";
+  const number = step.id + 1;
+  if (step.t === t) return `, at step ${number}`;
+  if (number === steps.length) return ", after the last step";
+  return `, between steps ${number} and ${number + 1}`;
+}
+
 // One table for each group that has an open lane.
 function showLogs(t) {
   const groups = new Map();
@@ -153,16 +165,14 @@ function showLogs(t) {
   const open = [...groups.values()].filter((servers) => servers.some((lane) => !lane.folded));
   $("logs").hidden = off.has("logs") || !open.length;
   const room = $("logs").clientWidth / Math.min(2, open.length);
-  const key = `${t}|${open.map((servers) => servers[0].id)}|${room}|${!!selected}`;
+  const key = [t, open.map((servers) => servers[0].id), room, selected?.kind, selected?.id].join();
   if ($("logs").hidden || (logsShownFor?.data === D && logsShownFor.key === key)) return;
   logsShownFor = { data: D, key };
   const limit = Math.max(5, Math.floor((room - 200) / 44));
   $("groups").replaceChildren(...open.map((servers) => logTable(servers, t, limit)));
   $("command").textContent = "";
-  const passed = steps.filter((step) => step.t <= t).length;
-  const after = passed ? `, after step ${passed}` : "";
   const pinning = selected ? element("strong", "", " (pinned; Esc lets go)") : "";
-  $("legend").lastChild.replaceChildren(`Logs at the dashed line${after}`, pinning,
+  $("legend").lastChild.replaceChildren(`Logs at the dashed line${placeInStory(t)}`, pinning,
     ". Box: term (point for the command); ┃ commit index; ▴ last applied; " +
     "dashed: not committed; red: conflict");
 }

@@ -248,7 +248,7 @@ fn a_failure_opens_on_plain_steps_with_everything_else_one_click_away() {
 }
 
 /// The page of an experiment, whose change to the code has characters that need escaping.
-fn page_of_lesson() -> Page {
+fn page_of_lesson(file_name: &'static str) -> Page {
     let mut run = failed_run();
     run.story = Some(story_of(&[step(2 * MS, S1, "S1 wins"), step(7 * MS, S1, "Bob reads a")]));
     run.failure = None;
@@ -267,13 +267,13 @@ fn page_of_lesson() -> Page {
         "end": 13 * MS,
         "cuts": [{ "node": "server-0-0", "label": "cut off", "from": 3 * MS, "to": null }],
     });
-    Page { file_name: "lesson.html", html: view::page::lesson(&data, &lesson.to_string()) }
+    Page { file_name, html: view::page::lesson(&data, &lesson.to_string()) }
 }
 
 #[test]
 fn a_lesson_shows_its_design_change_story_and_chapter() {
     let Some(mut browser) = Browser::start() else { return };
-    let page = page_of_lesson();
+    let page = page_of_lesson("lesson.html");
 
     for (device, width, height) in [("laptop", 1366, 768), ("phone", 390, 844)] {
         eprintln!("on a {device}");
@@ -294,6 +294,54 @@ fn a_lesson_shows_its_design_change_story_and_chapter() {
         assert_script(&mut browser, &format!("($('filters').click(), {SHOWS_FILTERS})"));
     }
     assert!(browser.problems.is_empty(), "{:?}", browser.problems);
+}
+
+#[test]
+fn a_lesson_follows_its_address() {
+    let Some(mut browser) = Browser::start() else { return };
+    let page = page_of_lesson("lesson-address.html");
+
+    for (fragment, effect) in [
+        ("step=1", "selected === steps[0]"),
+        ("view=3,4", "[GUTTER, width].map((px) => Math.round(time(px) / 1e4)).join() == '300,400'"),
+        ("at=6", "cursor === 6e6"),
+        ("fold=S1", "lanes.find((lane) => lane.short === 'S1').folded"),
+    ] {
+        page.open_at(&mut browser, fragment);
+        assert_script(&mut browser, effect);
+    }
+    assert!(browser.problems.is_empty(), "{:?}", browser.problems);
+}
+
+/// The lesson opens on the logs at 5 ms, and its steps are at 2 and 7 ms.
+#[test]
+fn the_logs_at_a_step_and_those_after_it_have_different_captions() {
+    let Some(mut browser) = Browser::start() else { return };
+    let page = page_of_lesson("lesson-captions.html");
+
+    for (fragment, caption) in
+        [("", "between steps 1 and 2"), ("step=1", "at step 1"), ("at=8", "after the last step")]
+    {
+        page.open_at(&mut browser, fragment);
+        assert_visible(&mut browser, &[&format!("Logs at the dashed line, {caption}")]);
+    }
+}
+
+#[test]
+fn a_long_story_leaves_room_for_the_list_of_events_and_the_help_has_columns() {
+    let Some(mut browser) = Browser::start() else { return };
+    let is_phone = false;
+    browser.resize(1280, 800, is_phone);
+    let steps: Vec<Step> = (1..=40).map(|number| step(number * 100 * US, S1, "step")).collect();
+    let page = Page::render("long.html", &run_with(story_of(&steps)), &election_and_calls());
+    page.open_in(&mut browser, "first");
+
+    browser.click("$('filters')");
+    assert_script(&mut browser, "$('near').clientHeight > 150 && $('story').clientHeight > 150");
+
+    browser.press("?", 0);
+    assert_script(&mut browser, "getComputedStyle($('help')).fontFamily.endsWith('monospace')");
+    assert_script(&mut browser, "$('help').getBoundingClientRect().bottom <= innerHeight");
 }
 
 #[test]
