@@ -19,6 +19,10 @@ for (const table of document.querySelectorAll(".table-wrapper > table")) {
     table.classList.toggle("too-wide", isCramped || table.parentElement.scrollWidth > width + 1);
   };
   // The page's fonts decide how wide the cells are.
-  addEventListener("load", () => document.fonts.ready.then(measure));
-  addEventListener("resize", measure);
+  addEventListener("load", async () => {
+    await document.fonts.ready;
+    measure();
+    // The sidebar changes the width too, without a change of the window.
+    new ResizeObserver(() => requestAnimationFrame(measure)).observe(table.parentElement);
+  });
 }
