@@ -166,9 +166,10 @@ fn no_consistency_check() {
         // This leader begins by assuming that every follower has entry 1.
         stage.replace_leader(1, 2);
         stage.say_when(0, |stage| {
-            let text =
-                "S0 accepts a heartbeat that follows entry 1 of term 2. Its own is of term 1";
-            (!stage.leads(0)).then(|| text.to_owned())
+            // Only a heartbeat that S0 accepts can raise its commit index.
+            let verb = if stage.log(0).commit_index > 0 { "accepts" } else { "rejects" };
+            let heartbeat = "a heartbeat that follows entry 1 of term 2";
+            (!stage.leads(0)).then(|| format!("S0 {verb} {heartbeat}. Its own is of term 1"))
         });
         stage.say_when(0, |stage| {
             let text = || format!("S0 executes its own entry 1, and stores {}", stage.store(0));
