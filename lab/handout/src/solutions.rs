@@ -25,7 +25,7 @@ pub const FOLDER: &str = "solutions";
 const WORKSPACE: &str = "target/solutions";
 
 /// A second copy of the workspace's files, as they were last generated. Whatever differs from it is
-/// the reader's work, which neither [`write`] nor `scripts/clean` may destroy.
+/// the reader's work, which neither [`write()`] nor `scripts/clean` may destroy.
 const AS_GENERATED: &str = "target/solutions-as-generated";
 
 /// How many edited files an error names. Without [`AS_GENERATED`], there can be hundreds.
