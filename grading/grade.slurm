@@ -7,7 +7,7 @@
 #   sbatch --array=1-16 grading/grade.slurm --points grading/raft.toml --term term.toml \
 #       --secret @key --submission inbox/* --out results/lab3
 #
-# The tables in --out are complete when `squeue --me` is empty. Slurm starts a task again when its
+# The tables in --out are complete when every task has succeeded. Slurm starts a task again when its
 # node is lost. Repeat the command at any time: it skips submissions that are graded and unchanged.
 # To repeat single tasks, name the number of all parts: PARTS=16 sbatch --array=3,7 ...
 #

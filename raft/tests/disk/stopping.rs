@@ -160,7 +160,7 @@ fn a_successor_keeps_what_was_committed_while_it_started() {
         let (old, old_applied) = start_alone(&disk).unwrap();
         commit(&old, &old_applied, 1);
 
-        let slow_check = |_: &mut dyn Iterator<Item = &raft::Command>| {
+        let slow_check = |_: &mut dyn Iterator<Item = (Index, &raft::Command)>| {
             commit(&old, &old_applied, 2);
             Ok(())
         };
@@ -179,7 +179,7 @@ fn a_successor_keeps_a_vote_that_was_granted_while_it_started() {
         sleep(A_WHILE); // it refuses votes while it hears from a leader
 
         let candidate = ServerId::new(2);
-        let vote_during_check = |_: &mut dyn Iterator<Item = &raft::Command>| {
+        let vote_during_check = |_: &mut dyn Iterator<Item = (Index, &raft::Command)>| {
             let last = position(1, T1);
             let request = RequestVoteArgs {
                 term: T2,
