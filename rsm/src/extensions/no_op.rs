@@ -20,7 +20,11 @@ impl<M: StateMachine> Rsm<M> {
     /// [`read_machine`](Rsm::read_machine) to catch up in an idle group. It returns immediately,
     /// and writes nothing while the leader is busy with a handover or a snapshot, so repeat it.
     pub fn write_first_entry_of_term(&self) {
-        if self.raft().inspect(|node| node.last().term != node.term()) {
+        if !self.raft().inspect(|node| node.is_leader() && node.last().term != node.term()) {
+            return;
+        }
+        // The announcement of a new group's release serves as that entry.
+        if !(M::ANNOUNCES && self.announce_if_group_is_new()) {
             self.shared.write_no_op();
         }
     }

@@ -38,6 +38,7 @@ pub(crate) fn reach_checkpoint<M: StateMachine>(
         return Ok(Index::ZERO); // a snapshot has replaced that entry
     };
 
+    log::info!(target: "rsm", "this build is new, so it first replays the log up to entry {last}");
     execute_all(machine, &log[..=position], format, agreement)?;
     agreement.record_change(Holder::Request, last);
     Ok(last)

@@ -6,6 +6,7 @@ use std::time::Duration;
 use labrt::Persister;
 use raft::offline::{Basis, begin_group};
 use rsm::exactly_once::{Clerk, ExactlyOnce, Server, Service};
+use rsm::internal::Checks;
 use rsm::{Options, Rsm, StateMachine};
 use serde::{Deserialize, Serialize};
 
@@ -60,14 +61,16 @@ fn start_plain_group(group: &labrpc::Group, max_raft_state: Option<usize>) -> Ve
     group.hosts().iter().map(start).collect()
 }
 
-/// The first reply of a service with sessions, whose only server has this `snapshot`, if any.
+/// The first reply of a service with sessions, whose only server has this `snapshot` of `init`.
 fn first_reply_of_service(snapshot: Option<Vec<u8>>) -> (u64, u64) {
     let group = labrpc::Group::new(1);
     let host = &group.hosts()[0];
     if let Some(snapshot) = snapshot {
         begin_group(&host.disk(), Basis::Snapshot(snapshot)).unwrap();
     }
-    host.serve(Server::start(options(host, Some(MAX_RAFT_STATE)), SETTINGS).unwrap().services());
+    let checks = Checks { may_follow_init: true, ..Checks::default() };
+    let server = Server::launch(options(host, Some(MAX_RAFT_STATE)), None, SETTINGS, checks);
+    host.serve(server.unwrap().services());
     Clerk::<Settings>::new(group.ends()).unwrap().call(()).unwrap()
 }
 
@@ -128,6 +131,24 @@ fn a_service_with_sessions_resets_the_field_too() {
         assert_eq!(first_reply_of_service(None), (7, 0));
         let first_snapshot = Server::<Settings>::initial_snapshot(SETTINGS).unwrap();
         assert_eq!(first_reply_of_service(Some(first_snapshot)), (7, 0));
+    });
+}
+
+/// That snapshot looks like one that `init` of release 0.2.0 has saved.
+#[test]
+fn a_snapshot_before_the_first_request_resets_the_field_too() {
+    for_seeds(1, |_| {
+        let group = labrpc::Group::new(1);
+        let host = &group.hosts()[0];
+        let first = Server::start(options(host, None), SETTINGS).unwrap();
+        host.serve(first.services());
+        first.rsm().take_snapshot();
+        let clerk = Clerk::<Settings>::new(group.ends()).unwrap();
+        assert_eq!(clerk.call(()), Ok((7, 0)));
+        assert_eq!(first.rsm().raft().inspect(|node| node.base().index.get()), 1);
+
+        host.serve(Server::start(options(host, None), SETTINGS).unwrap().services());
+        assert_eq!(clerk.call(()), Ok((7, 0)));
     });
 }
 

@@ -15,12 +15,12 @@
 //! also leaves a *checkpoint* of its state, which the next build must reach in a
 //! [replay](crate::extensions::replay) before it may start.
 //!
-//! A server that differs *withdraws*: it executes nothing more, takes no snapshot, answers no
-//! client, and hands leadership on. But it still votes and stores entries. If it stopped instead, a
-//! nondeterministic machine would cost the leader both its followers, and it could never save the
-//! only state that clients have seen. Nor does it ask for the leader's state, because the leader
-//! may be the one that is wrong. Only if it lags behind the leader's log does Raft replace its
-//! state by a snapshot, as for any follower.
+//! A running server that differs *withdraws*: it executes nothing more, takes no snapshot, answers
+//! no client, and hands leadership on. But it still votes and stores entries. If it stopped
+//! instead, a nondeterministic machine would cost the leader both its followers, and it could never
+//! save the only state that clients have seen. Nor does it ask for the leader's state, because the
+//! leader may be the one that is wrong. Only if it lags behind the leader's log does Raft replace
+//! its state by a snapshot, as for any follower.
 //!
 //! **A false alarm is worse than a missed difference**, so whatever may rightly differ is left out.
 //! The order of a collection never counts, and floats and JSON count only roughly, in checkpoints.
@@ -101,7 +101,7 @@ impl NewReply {
     }
 }
 
-/// How a server, or the replay of a backup, looks for differences.
+/// What the server framework knows about a disk, and what to do if results differ.
 #[derive(Default, Debug)]
 pub struct Checks {
     /// What [`Rsm::checkpoint`] has last returned for this disk. The log must have this entry,
@@ -109,6 +109,8 @@ pub struct Checks {
     pub checkpoint: Option<Checkpoint>,
     /// Whether it goes on despite a difference.
     pub keeps_serving: bool,
+    /// Whether the command `init` may have filled the disk.
+    pub may_follow_init: bool,
 }
 
 /// Whether the results of one server agree with the receipts in its log, and with its checkpoint.

@@ -5,8 +5,8 @@
 //! with the others. So each server resets them when it starts, either by restoring a snapshot,
 //! such as the *initial* one that the command `init` has saved, or by [`reset_unstored_fields`].
 //!
-//! Clusters that began with release 0.2.0 or earlier have executed their first requests with those
-//! values, so a replay from their initial snapshots must keep them.
+//! Clusters that `init` of release 0.2.0 or earlier has created executed their first requests with
+//! those values, so a replay from their initial snapshots must keep them.
 
 use std::ops::RangeInclusive;
 
@@ -22,6 +22,8 @@ const LARGE_STATE_MIB: usize = 64;
 pub(crate) enum Occasion {
     /// The machine is still the one that the program has passed.
     Start,
+    /// The same, on a disk that the command `init` may have filled.
+    StartAfterInit,
     /// The leader has sent the snapshot to a running server.
     Install,
     /// [`check`](crate::check) has already restored the same snapshot into this machine.

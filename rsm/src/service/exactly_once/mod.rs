@@ -59,7 +59,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::extensions::agreement::{NewReply, StateHasher};
-use crate::extensions::stored::restoration::{Restoration, UnstoredFields};
+use crate::extensions::stored::restoration::{Occasion, Restoration, UnstoredFields};
 use crate::extensions::stored::user_types::UserTypes;
 use crate::internal::witness;
 use crate::service::wrapper::Wrapper;
@@ -126,8 +126,10 @@ impl<M: Service> ExactlyOnce<M> {
             return restoration.replace(&mut self.machine, state);
         }
 
-        // A snapshot from before the first request holds the initial state.
-        let is_of_earlier_release = self.sessions.now() == Stamp::ZERO;
+        // A snapshot from before the first request holds the initial state. Since 0.3.0, those of
+        // `init` have the time 1.
+        let is_of_earlier_release =
+            self.sessions.now() == Stamp::ZERO && restoration.occasion != Occasion::Start;
         let fields =
             if is_of_earlier_release { UnstoredFields::Keep } else { UnstoredFields::Reset };
         restoration.restore_initial_state(&mut self.machine, state, fields)

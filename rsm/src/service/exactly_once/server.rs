@@ -75,7 +75,7 @@ impl<M: Service> Hosts for ExactlyOnce<M> {
 
 impl<H: Hosts> ServerOf<H> {
     /// Starts the server from its disk. If the disk is empty, the server starts with `machine`.
-    /// Returns quickly.
+    /// It does not wait for other servers.
     ///
     /// # Errors
     /// [`Error`] if the saved state cannot be read.
@@ -108,7 +108,12 @@ impl<H: Hosts> ServerOf<H> {
         directory: Option<Directory>,
         machine: H::Service,
     ) -> Result<Self, Error> {
-        Self::launch(options, directory, machine, Checks { keeps_serving: true, checkpoint: None })
+        Self::launch(
+            options,
+            directory,
+            machine,
+            Checks { keeps_serving: true, ..Checks::default() },
+        )
     }
 
     /// Wraps an `rsm` that has just started.

@@ -34,7 +34,7 @@ fn an_edit_is_refused_after_a_busy_server_with_a_slow_disk_has_stopped() {
         });
         sleep(2 * SETTLING_TIME + Duration::from_millis(random_range(0..1000)));
         stopping.shutdown();
-        let checks = Checks { checkpoint: stopping.checkpoint(), keeps_serving: false };
+        let checks = Checks { checkpoint: stopping.checkpoint(), ..Checks::default() };
         assert!(checks.checkpoint.is_some());
 
         let start = Server::launch(group.options(0), None, New::new(Style::Edited), checks);

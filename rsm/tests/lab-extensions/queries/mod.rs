@@ -40,8 +40,8 @@ fn queries_need_one_entry_for_each_leader_also_in_a_new_group() {
             assert_eq!(fixture.query(1), Ok(Some(1)));
         }
 
-        // The log has only the leader's no-op, the group's first release and the one request.
-        assert_eq!(fixture.leader().log_length, 3);
+        // The log has only the leader's first entry and the one request.
+        assert_eq!(fixture.leader().log_length, 2);
 
         // Each new leader adds one entry. Forty are enough for a snapshot that ends with one.
         let group = fixture.cluster.group(0);
@@ -50,7 +50,7 @@ fn queries_need_one_entry_for_each_leader_also_in_a_new_group() {
             for _ in 0..3 {
                 assert_eq!(fixture.query(1), Ok(Some(1)));
             }
-            assert_eq!(fixture.leader().log_length, 3 + restarts);
+            assert_eq!(fixture.leader().log_length, 2 + restarts);
         }
         assert!(group.snapshot_size() > 0, "entries without requests fill the log");
         fixture.cluster.end();

@@ -261,7 +261,7 @@ impl<'a> Admission<'a> {
     /// Records that the two servers have admitted each other.
     fn record(mut self) {
         let theirs = &self.peer.stored;
-        // An earlier release drops the founders when it writes the file, so recover them.
+        // A file that a release before 0.1.5 has written last lacks the founders, so recover them.
         if self.ours.founders.is_empty() && self.is_cluster_proven {
             self.ours.founders.clone_from(&theirs.founders);
         }
