@@ -37,13 +37,13 @@ fn every_shown_change_fits_the_code() {
         let mut edited_files = BTreeMap::new();
         for Hunk { file, old_text, new_text } in diff_blocks(&text).flat_map(parse_hunks) {
             let code = edited_files.entry(file.clone()).or_insert_with(|| {
-                fs::read_to_string(workspace.join(undo_tutorial_rename(&file)))
+                fs::read_to_string(workspace.join(undo_rename(&file)))
                     .unwrap_or_else(|error| panic!("{page}: {file}: {error}"))
             });
 
-            let old_code = undo_tutorial_rename(old_text.trim_end());
+            let old_code = undo_rename(old_text.trim_end());
             assert!(code.contains(&old_code), "{page}: these lines are not in {file}:\n{old_text}");
-            *code = code.replacen(&old_code, &undo_tutorial_rename(new_text.trim_end()), 1);
+            *code = code.replacen(&old_code, &undo_rename(new_text.trim_end()), 1);
             checked += 1;
         }
     }
@@ -51,9 +51,10 @@ fn every_shown_change_fits_the_code() {
     assert!(checked >= MIN_HUNKS, "only {checked} changes found");
 }
 
-/// The tutorial's `services/stock` is the reader's own copy of `services/tally`.
-fn undo_tutorial_rename(text: &str) -> String {
-    text.replace("stock", "tally").replace("Stock", "Tally")
+/// The manual's `services/stock` and `services/depot` are a reader's copies of `services/tally`.
+fn undo_rename(text: &str) -> String {
+    let text = text.replace("stock", "tally").replace("Stock", "Tally");
+    text.replace("depot", "tally").replace("Depot", "Tally")
 }
 
 /// All Markdown files in a folder and its subfolders.
