@@ -8,6 +8,9 @@ use lab::binaries::{OPTIMISED, Selection, Test};
 
 use super::{Bug, Kind, Raft};
 
+/// The test program that interleaves the tasks of the library's rsm as threads would.
+const RACES: &str = "races";
+
 /// The tests, built on a copy of the workspace that has all bugs behind switches.
 pub struct Planted {
     /// All bugs, whether selected or not. A bug's position is the number of its switch.
@@ -52,10 +55,22 @@ pub fn plant_with_profile(
 
     let packages: BTreeSet<String> =
         chosen.iter().flat_map(|&number| bugs[number].tests.clone()).collect();
+    let mut command = raft.cargo_test(root, &bugs)?;
+    if matches!(raft, Raft::Own) && packages.contains("rsm") {
+        command.args(["--test", RACES]);
+    }
     let selection = Selection::Packages(packages.into_iter().collect());
-    let built = selection.build_labs_with(profile, raft.cargo_test(root, &bugs)?)?;
+    let built = selection.build_labs_with(profile, command)?;
+
+    // Beside the lab tests of their package, a sweep would leave the tests of races out.
+    let (races, labs): (Vec<_>, Vec<_>) =
+        built.binaries.into_iter().partition(|binary| binary.target == RACES);
     let for_sweep = true;
-    let mut tests = selection.tests(&built.binaries, None, for_sweep)?;
+    let mut tests = selection.tests(&labs, None, for_sweep)?;
+    if !races.is_empty() {
+        let races = selection.tests(&races, None, for_sweep)?;
+        tests.extend(races.into_iter().filter(|test| !test.path.ends_with("_on_threads")));
+    }
     tests.retain(|test| !measures_limit(test));
     Ok(Some(Planted { bugs, chosen, tests }))
 }
