@@ -25,7 +25,8 @@ pub(crate) const NO_OP: &[u8] = b"\0rsm: no operation\x01";
 pub(crate) enum Entry<'a> {
     /// An [`Operation`], which a [receipt](crate::extensions::agreement) may follow.
     Request(&'a [u8]),
-    /// A [no-op](crate::extensions::no_op), with the bytes that follow [`NO_OP`], such as a receipt.
+    /// A [no-op](crate::extensions::no_op), with the bytes that follow [`NO_OP`], such as a
+    /// receipt.
     NoOp(&'a [u8]),
     /// An [`Announcement`], which activates a new release of the service in a rolling upgrade.
     Announcement(&'a [u8]),

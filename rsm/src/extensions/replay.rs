@@ -1,8 +1,9 @@
 //! Executes a saved log before any leader has said how much of it is committed.
 //!
-//! A server that starts with a new build replays its log up to the [checkpoint](crate::extensions::agreement)
-//! of the previous one, and refuses to start if its results differ. It cannot leave that to its
-//! reader, because a leader's snapshot might replace the log first.
+//! A server that starts with a new build replays its log up to the
+//! [checkpoint](crate::extensions::agreement) of the previous one, and refuses to start if its
+//! results differ. It cannot leave that to its reader, because a leader's snapshot might replace
+//! the log first.
 //!
 //! A server program's command `restore` replays a whole backup for the same comparison, and to turn
 //! it into the first snapshot of a new group. `init` does that with an empty disk.

@@ -1,5 +1,6 @@
 //! Admission control for reads without a log entry. Unlike a request in the log, a read can still
-//! be refused when its turn comes, so only [their queue](crate::extensions::reads::ReadQueue) has a limit.
+//! be refused when its turn comes, so only [their queue](crate::extensions::reads::ReadQueue) has a
+//! limit.
 //!
 //! Reads and writes take turns on one machine, so a flood of reads could stop the writes. A read is
 //! therefore refused once it has waited behind other reads for a third of the server's timeout.

@@ -2,8 +2,8 @@
 //!
 //! A server that stops cleanly leaves a *checkpoint*: the index of its last entry, and the
 //! [outline](super::outline) of its machine. If another build starts on that disk, it first replays
-//! the log up to that entry, and compares its own state. The same build does not, so a restart never raises
-//! this alarm, and neither does going back after it.
+//! the log up to that entry, and compares its own state. The same build does not, so a restart
+//! never raises this alarm, and neither does going back after it.
 //!
 //! The next build may have added fields to the state. So a checkpoint lists the fields that its
 //! outline covers, and that build skips all others.

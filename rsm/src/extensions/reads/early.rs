@@ -1,8 +1,8 @@
 //! Reads that reach a new leader before it has committed an entry of its term.
 //!
 //! Raft refuses to confirm those, because its commit index may be out of date. They wait here while
-//! a task writes a [no-op](crate::extensions::no_op), and are then tried again. One that is still too early
-//! comes back, so the task also repeats a no-op that could not be written.
+//! a task writes a [no-op](crate::extensions::no_op), and are then tried again. One that is still
+//! too early comes back, so the task also repeats a no-op that could not be written.
 
 use std::sync::Arc;
 use std::time::Duration;

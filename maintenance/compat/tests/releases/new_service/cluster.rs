@@ -44,8 +44,8 @@ impl Cluster {
         }
     }
 
-    /// Stops a server cleanly, and starts the present program, which must refuse to run. Returns the
-    /// last line of its log.
+    /// Stops a server cleanly, and starts the present program, which must refuse to run. Returns
+    /// the last line of its log.
     pub(super) fn refusal_at_restart(&self, id: usize) -> String {
         self.servers.signal(id, "TERM");
         assert_eq!(self.servers.exit_code(id), Some(PASS));
