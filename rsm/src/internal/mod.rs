@@ -18,13 +18,11 @@ use crate::exactly_once::pool::Pool;
 pub use crate::exactly_once::server::Hosts;
 pub use crate::exactly_once::turns::{Turn, Turns};
 use crate::exactly_once::{CallError, Clerk, ExactlyOnce, Server, ServerOf, Service};
-pub use crate::extensions::agreement::{
-    Checkpoint, Checks, StateHasher, allow_withdrawals, is_serializing_reply,
-};
+pub use crate::extensions::agreement::{Checkpoint, Checks, StateHasher, allow_withdrawals};
 use crate::extensions::monitoring;
 pub use crate::extensions::replay::Replay;
 pub use crate::extensions::stored::{allow_skipped_snapshots, check_types};
-pub use crate::queries::panics::is_in_query;
+pub use crate::service::panics::harmless_panic_origin;
 use crate::{Error, Options, Rsm, StateMachine};
 
 /// For a server's health checks and metrics.

@@ -11,8 +11,10 @@
 //! | [`timed`] | a replicated clock, and deadlines |
 //! | [`request`], [`serve`] | a type of reply and an RPC handler for each kind of request |
 //! | [`wrapper`] | what a server needs from these layers |
+//! | [`panics`] | a panic in a query or in a reply fails only its call |
 
 pub mod exactly_once;
+pub(crate) mod panics;
 pub mod queries;
 pub(crate) mod request;
 pub(crate) mod serve;

@@ -21,8 +21,8 @@ use serde::{Deserialize, Serialize};
 
 use super::build::BuildId;
 use super::outline::{Name, Outline, View, hash_bytes, may_be_json, mix, signs_of_zeros};
-use super::serialize_reply;
 use crate::StateMachine;
+use crate::service::panics::serialize_reply;
 
 /// Identifies a named field together with its [place](StateView::place).
 type FieldId = u32;

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use raft::Index;
 
 use super::outline::{Name, Outline, View};
-use super::serialize_reply;
 use crate::StateMachine;
 use crate::entry::Operation;
 use crate::extensions::replay::Log;
+use crate::service::panics::serialize_reply;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Difference {

@@ -36,7 +36,6 @@
 //! | [`checkpoint`] | a checkpoint's format, and when a state contradicts it |
 //! | [`difference`] | the text of the alarm |
 //! | [`handover`] | how a withdrawn leader finds a successor |
-//! | [`panics`] | lets a real server survive a reply that it cannot serialize |
 
 mod build;
 mod checkpoint;
@@ -44,7 +43,6 @@ mod difference;
 mod handover;
 mod ledger;
 mod outline;
-mod panics;
 mod receipt;
 #[cfg(test)]
 mod tests;
@@ -65,6 +63,7 @@ use crate::exactly_once::Saved;
 use crate::extensions::monitoring::Holder;
 use crate::extensions::stored::user_types::UserTypes;
 use crate::extensions::upgrade::Format;
+use crate::service::panics::serialize_reply;
 use crate::shared::Shared;
 use crate::{MAX_REQUEST_BYTES, Rsm, StateMachine};
 use build::BuildId;
@@ -72,8 +71,6 @@ pub use checkpoint::{Checkpoint, StateHasher};
 pub(crate) use difference::Difference;
 use ledger::Ledger;
 use outline::Outline;
-pub use panics::is_serializing_reply;
-pub(crate) use panics::serialize_reply;
 pub(crate) use receipt::ReplyType;
 use receipt::{Receipt, ReplyView};
 

@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 
 use super::reached_time::ReachedTime;
 use super::{Hosts, Numbered, Service, SessionEnded};
-use crate::extensions::agreement::serialize_reply;
 use crate::marks::Mark;
 use crate::pending::Then;
+use crate::service::panics::serialize_reply;
 use crate::sessions::Stamp;
 use crate::{Rsm, StateMachine, SubmitError, SubmitFailure};
 

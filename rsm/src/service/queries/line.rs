@@ -19,11 +19,11 @@ use labrt::Instant;
 use labrt::panics::discard;
 use raft::Index;
 
-use super::panics::run_query;
 use super::{Ask, HOLD_TIME, Queries, QueryReply, Wait};
 use crate::Rsm;
 use crate::exactly_once::Hosts;
 use crate::exactly_once::{Answer, ExactlyOnce};
+use crate::service::panics::run_query;
 use crate::sessions::SessionId;
 
 /// How long a woken client has to send its request before another one is woken instead.

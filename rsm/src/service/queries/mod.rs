@@ -58,7 +58,6 @@
 
 mod clerk;
 mod line;
-pub(crate) mod panics;
 mod waiters;
 
 use std::marker::PhantomData;
@@ -72,9 +71,9 @@ use serde::{Deserialize, Serialize};
 use crate::Rsm;
 use crate::exactly_once::Hosts;
 use crate::exactly_once::{Answer, Server, Service};
+use crate::service::panics::run_query;
 use crate::sessions::SessionId;
 use line::Waiter;
-use panics::run_query;
 use waiters::Waiters;
 
 /// The largest query for which a client can wait, in encoded bytes.
