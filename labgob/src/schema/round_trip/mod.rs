@@ -112,7 +112,8 @@ fn check_uncached(type_info: &TypeInfo, try_sample: TrySample) -> Result<Coverag
     Ok(coverage)
 }
 
-/// A value whose round trip can be checked. All types with serde's two traits implement it.
+/// A value whose round trip can be checked. All types with serde's two traits implement it,
+/// and no other type should.
 pub trait RoundTrip {
     /// Runs [`check_type`] on the type of this value.
     ///
@@ -130,18 +131,13 @@ pub trait RoundTrip {
     fn check_value(&self, limit: usize) -> Result<(), Error>;
 
     /// A hash of what this value stores, which ignores the order of hash tables. `None` if the
-    /// value cannot be encoded. The default, which only a hand-written implementation of this
-    /// trait gets, gives all values the same hash.
+    /// value cannot be encoded.
     #[doc(hidden)] // for the server framework
-    fn stored_digest(&self) -> Option<u64> {
-        Some(0)
-    }
+    fn stored_digest(&self) -> Option<u64>;
 
     /// Whether decoding `frame` is known to give this value.
     #[doc(hidden)] // for rsm
-    fn is_stored_in(&self, _frame: &[u8]) -> bool {
-        false
-    }
+    fn is_stored_in(&self, frame: &[u8]) -> bool;
 }
 
 impl<T: Serialize + DeserializeOwned + 'static> RoundTrip for T {
