@@ -5,10 +5,7 @@
 //! ```
 //! The argument is the size of the snapshot in MiB. Three Raft servers run in this process, on
 //! threads and on files under the system's temporary directory (`TMPDIR`). All three write a
-//! snapshot at the same time, as servers with equal logs do.
-//!
-//! Heartbeats are due every 100 ms. On a virtual machine with two cores of an AMD EPYC, the longest
-//! gap that this command found was 106 ms.
+//! snapshot at the same time, as servers with equal logs do. docs/reference/limits.md has a result.
 
 use std::error::Error;
 use std::path::Path;

@@ -5,10 +5,7 @@
 //! ```
 //! The arguments are the number of entries, the size of each in bytes, and the size of the snapshot
 //! in MiB. Files go to a directory under the system's temporary directory (`TMPDIR`), which is
-//! removed.
-//!
-//! On a virtual machine with two cores of an AMD EPYC, this command took 1.4 s and 1,209 MiB.
-//! With `250000 100 256`, it took 0.4 s and 304 MiB.
+//! removed. docs/reference/limits.md has results.
 
 use std::error::Error;
 use std::path::Path;

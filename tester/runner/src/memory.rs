@@ -2,10 +2,6 @@
 //!
 //! The system counts memory only for a whole process, and a task in a loop cannot be stopped. So
 //! the runs of a process share one limit, and [end together](crate::watched) when they exceed it.
-//!
-//! In a handout on two cores, the resident memory of all processes of `cargo test --tests` peaks at
-//! 211 MB with the model solutions on 64 threads. With such a loop in `Raft::start`, it reaches
-//! 2.1 GB on 16 threads, and 1.7 GB in `make sweep` with 16 workers.
 
 use std::fmt;
 
