@@ -13,7 +13,6 @@ mod controllers;
 mod elections;
 mod faults;
 mod logs;
-mod manual;
 mod replication;
 mod routes;
 mod violations;
