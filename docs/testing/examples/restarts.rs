@@ -18,3 +18,39 @@ fn a_value_survives_3c() {
         fixture.finish();
     });
 }
+
+// A test with a partition.
+#[test]
+fn a_minority_commits_nothing_3c() {
+    lab_test!(|| {
+        let fixture = Fixture::reliable("Test (3C): a minority commits nothing", 3);
+        let leader = fixture.leader();
+        let followers = fixture.others::<2>(leader);
+
+        fixture.partition(&[&[leader], &followers]);
+        if let Some(proposal) = fixture.propose(leader, &Cmd::Int(1)) {
+            labrt::sleep(std::time::Duration::from_secs(2));
+            fixture.no_agreement(proposal.index); // fails if a server has applied this index
+        }
+
+        fixture.heal();
+        fixture.commit(&Cmd::Int(2), 3);
+        fixture.finish();
+    });
+}
+
+#[test]
+fn another_server_leads_after_a_restart_3c() {
+    lab_test!(tester::TestOptions::default().seed(17), || {
+        let fixture = Fixture::reliable("Test (3C): another leader after a restart", 3);
+        let old_leader = fixture.leader();
+        fixture.restart_all();
+
+        // This is false if the command line selects the seeds.
+        if runner::current().is_pinned_to(17) {
+            assert_ne!(fixture.leader(), old_leader, "seed 17 no longer changes the leader");
+        }
+        fixture.commit(&Cmd::Int(1), 3);
+        fixture.finish();
+    });
+}
