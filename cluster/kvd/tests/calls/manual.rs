@@ -48,16 +48,10 @@ fn run(servers: &rig::Servers, command: &str) -> Option<String> {
         .output()
         .unwrap();
     eprint!("{}", String::from_utf8_lossy(&output.stderr));
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
-}
 
-/// If an expected output contains `…`, only the text around these marks is compared.
-fn matches_page(output: &str, expected: &str) -> bool {
-    if expected.contains('…') {
-        expected.split('…').all(|part| output.contains(part))
-    } else {
-        output == expected
-    }
+    // `kv txn` exits with code 1 when it takes its second branch.
+    let printed = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+    (output.status.success() || printed.starts_with("else")).then_some(printed)
 }
 
 /// Runs the examples of a section, except those whose program is not installed. There must be
@@ -73,7 +67,7 @@ fn check_section(servers: &Servers, section: &str, count: usize) {
             continue;
         }
         let output = run(&servers.rig, &command).unwrap_or_else(|| panic!("{command}: it fails"));
-        assert!(matches_page(&output, &expected), "{command}: {output:?} instead of {expected:?}");
+        assert_eq!(output, expected, "{command}");
     }
 }
 
@@ -85,10 +79,15 @@ fn clients_connect_with_tls_and_a_token() {
         ["--tls", "certs", "--token-file", "token"].map(str::to_owned).to_vec()
     });
     wait_for("a leader", || run(&servers.rig, "kv --tls certs put ready yes"));
-    check_section(&servers, "Connect with TLS and a token", 8);
+    check_section(&servers, "Connect with TLS and a token", 7);
 }
 
 #[test]
 fn kv_works_as_described() {
     check_section(&Servers::start(1), "The command kv", 5);
+}
+
+#[test]
+fn a_write_with_a_marker_is_safe_to_retry() {
+    check_section(&Servers::start(1), "Errors and retries", 3);
 }

@@ -38,9 +38,8 @@ const FINAL_MEMBERS: &[u32] = &[1, 2, 4];
 const AS_NAMED: &[u32] = &[];
 
 /// The headings that are needed more than once.
-const ROLL_OUT: &str = "Roll out a build";
 const ADD_SERVERS: &str = "Add servers";
-const INSTALL_CERTIFICATES: &str = "Install certificates";
+const REPLACE_DISK: &str = "Replace a disk";
 
 #[test]
 fn the_manual_can_be_followed() {
@@ -59,6 +58,7 @@ fn certificates_work_after_each_rotation_of_the_ca() {
     for _ in 0..2 {
         walkthrough.rotate_ca();
         walkthrough.renew_certificate();
+        walkthrough.machines.follow("Check the result", FIRST_MEMBERS);
     }
     walkthrough.change_members();
 }
@@ -68,7 +68,7 @@ fn certificates_work_after_each_rotation_of_the_ca() {
 fn a_restored_cluster_can_be_repaired_backed_up_and_restored_again() {
     let mut walkthrough = Walkthrough::set_up(Crashes::None);
     for _ in 0..2 {
-        walkthrough.follow_under_load("Replace a disk", FIRST_MEMBERS);
+        walkthrough.follow_under_load(REPLACE_DISK, FIRST_MEMBERS);
         walkthrough.back_up();
         walkthrough.restore(FIRST_MEMBERS);
     }
@@ -119,11 +119,9 @@ fn a_single_server_becomes_three() {
     assert_has_keys(&machines, ADD_SERVERS, &keys);
 }
 
-/// Waits for a server with the command that the manual uses after a restart.
+/// Waits for a server with the command that the manual uses after its first start.
 fn wait_until_ready(machines: &Machines, id: u32) {
-    let mut commands = pages::block(ROLL_OUT, "/readyz").commands;
-    commands.retain(|command| command.contains("/readyz"));
-    machines.run(id, &commands);
+    machines.run_block(id, &pages::block(pages::SET_UP, "/readyz"));
 }
 
 /// The manual adds server 5 through servers 1 and 2. These commands add `id` through server 1.
@@ -143,6 +141,9 @@ fn follow_whole_manual(crashes: Crashes) {
     for _ in 0..number_from_env("CLUSTER_RUNS").unwrap_or(1) {
         let mut walkthrough = Walkthrough::set_up(crashes);
         walkthrough.look_at_servers();
+        walkthrough.check_alerts();
+        walkthrough.run_daily_backup();
+        walkthrough.empty_a_mount_point();
         walkthrough.maintain_servers();
         walkthrough.change_members();
         walkthrough.back_up();
@@ -173,17 +174,37 @@ impl Walkthrough {
             wait_until_ready(&self.machines, id);
         }
         self.machines.run_block(OPERATOR, &pages::block(pages::SET_UP, "status"));
-        for heading in
-            ["Check a server", "Take a snapshot on every server", "Inspect a data directory"]
-        {
+        for heading in ["Check a server", "Take a snapshot on every server"] {
             self.machines.follow(heading, AS_NAMED);
         }
     }
 
+    fn run_daily_backup(&self) {
+        let daily_backup = pages::file("Back up every day", "sh");
+        let script = ["mkdir /backups", daily_backup, "ls /backups/kvd-*"];
+        self.machines.run(1, &script.map(str::to_owned));
+    }
+
+    /// Checks that a server exports every metric that the rules for Prometheus mention.
+    fn check_alerts(&self) {
+        let metrics = self.machines.run(1, &["curl -s 127.0.0.1:9479/metrics".to_owned()]);
+        let rules = pages::section("Alert with Prometheus");
+        let words = rules.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+        for name in words.filter(|word| word.starts_with("kvd_")) {
+            assert!(metrics.contains(&format!("\n{name} ")), "no {name} in:\n{metrics}");
+        }
+    }
+
+    /// Replaces the disk of server 3 without moving its data directory itself.
+    fn empty_a_mount_point(&self) {
+        self.machines.follow("If the data directory is a mount point", AS_NAMED);
+        self.machines.run_block(3, &pages::block(REPLACE_DISK, "systemctl start"));
+    }
+
     /// Follows the procedures that keep the same members.
     fn maintain_servers(&mut self) {
-        self.follow_under_load(ROLL_OUT, FIRST_MEMBERS);
-        self.follow_under_load("Replace a disk", FIRST_MEMBERS);
+        self.follow_under_load("Roll out a build", FIRST_MEMBERS);
+        self.follow_under_load(REPLACE_DISK, FIRST_MEMBERS);
 
         // Server 3 gets a new certificate, restarts, and moves.
         self.renew_certificate();
@@ -194,7 +215,14 @@ impl Walkthrough {
     /// Renews the certificates of server 3 and of the clients.
     fn renew_certificate(&mut self) {
         self.machines.follow("Renew a certificate", AS_NAMED);
-        self.follow_under_load(INSTALL_CERTIFICATES, &[3]);
+        self.install_certificates(&[3]);
+    }
+
+    fn install_certificates(&mut self, ids: &[u32]) {
+        for &id in ids {
+            self.machines.deliver_files(id);
+        }
+        self.follow_under_load("Install certificates", ids);
     }
 
     /// Replaces the CA, and checks that nothing of the old one is trusted afterwards.
@@ -208,20 +236,19 @@ impl Walkthrough {
             if self.machines.root(OPERATOR).join("certs.new").exists() {
                 self.machines.run(OPERATOR, &step.commands);
             }
-            self.follow_under_load(INSTALL_CERTIFICATES, FIRST_MEMBERS);
+            self.install_certificates(FIRST_MEMBERS);
         }
         assert!(!std::fs::read_to_string(&installed_ca).unwrap().contains(&old_ca));
     }
 
     /// As in the manual's examples, server 4 replaces server 3, and server 5 comes and goes.
     fn change_members(&mut self) {
-        let create_certs = "kvd certs certs --cluster 4=10.0.0.4:7001,5=10.0.0.5:7001";
-        self.machines.run(OPERATOR, &[create_certs.to_owned()]);
-
-        self.machines.set_up_joining(4);
+        self.machines.prepare(4, Membership::Joining);
+        self.machines.record_addition(4);
         self.follow_under_load(pages::REPLACE_SERVER, FIRST_MEMBERS);
         self.machines.record_removal(3);
 
+        self.machines.run(OPERATOR, &["kvd certs certs --cluster 5=10.0.0.5:7001".to_owned()]);
         self.machines.set_up_joining(5);
         self.follow_under_load(ADD_SERVERS, FIRST_MEMBERS);
         self.follow_under_load("Remove a server", FIRST_MEMBERS);

@@ -23,8 +23,12 @@ pub const MOVED_HOST: usize = 9;
 const SCRIPT_TIMEOUT_SECONDS: &str = "90";
 
 /// The manual's directories, each with its replacement within a machine's directory.
-const DIRECTORIES: [(&str, &str); 3] =
-    [("/etc", "/etc"), ("/var/lib/kvd", "/data"), ("/usr/local/bin", "/bin")];
+const DIRECTORIES: [(&str, &str); 4] = [
+    ("/etc", "/etc"),
+    ("/var/lib/kvd", "/data"),
+    ("/usr/local/bin", "/bin"),
+    ("/backups", "/backups"),
+];
 
 /// The Bash code that precedes every script. `ROOT` is the machine's directory.
 const STAND_INS: &str = r#"
@@ -149,20 +153,25 @@ impl Machines {
         self.start(id);
     }
 
-    fn install(&self, id: u32, membership: Membership<'_>) {
+    /// Gives a machine its files. The caller has to install them.
+    pub fn prepare(&self, id: u32, membership: Membership<'_>) {
         std::fs::create_dir_all(self.root(id).join("data")).unwrap();
         self.deliver_files(id);
         self.configure(id, membership);
+    }
+
+    fn install(&self, id: u32, membership: Membership<'_>) {
+        self.prepare(id, membership);
         self.run_block(id, &pages::block(pages::SET_UP, "useradd"));
     }
 
     fn start(&mut self, id: u32) {
         self.run_block(id, &pages::block(pages::SET_UP, "systemctl enable"));
-        self.servers.push(Server { id, address: self.addresses[id as usize].to_string() });
+        self.record_addition(id);
     }
 
     /// Links the files that the manual tells the operator to copy to a new machine.
-    fn deliver_files(&self, id: u32) {
+    pub fn deliver_files(&self, id: u32) {
         let certs = self.root(OPERATOR).join("certs");
         for file in [
             programs_dir().join("kvd"),
@@ -188,6 +197,11 @@ impl Machines {
             Membership::Joining => pages::joining_server_options(id),
         };
         std::fs::write(self.root(id).join("kvd.toml"), self.localise(id, &file)).unwrap();
+    }
+
+    /// Records that server `id` is in use.
+    pub fn record_addition(&mut self, id: u32) {
+        self.servers.push(Server { id, address: self.addresses[id as usize].to_string() });
     }
 
     /// Records that a procedure has moved server `id` to another host.
@@ -234,7 +248,6 @@ impl Machines {
                         self.run_block(id, &block);
                     }
                 }
-                Place::AllInLockstep => self.run_in_lockstep(all, &block),
             }
         }
     }
@@ -243,19 +256,6 @@ impl Machines {
     pub fn run_block(&self, id: u32, block: &Block) {
         let printed = self.run(id, &block.commands);
         self.check_output(id, block, &printed);
-    }
-
-    /// Runs each command of a block on all of these machines before the next one.
-    fn run_in_lockstep(&self, ids: &[u32], block: &Block) {
-        let mut outputs = vec![String::new(); ids.len()];
-        for command in &block.commands {
-            for (&id, printed) in ids.iter().zip(&mut outputs) {
-                *printed += &self.run(id, std::slice::from_ref(command));
-            }
-        }
-        for (&id, printed) in ids.iter().zip(&outputs) {
-            self.check_output(id, block, printed);
-        }
     }
 
     /// Checks that machine `id` has printed each line that the manual shows, apart from numbers.

@@ -1,7 +1,7 @@
 //! Extracts commands and configuration from the pages in `docs/servers`, for [`crate::manual`].
 //!
-//! A procedure is a section or a subsection, with commands in `console` blocks. The paragraph
-//! before a block says where to run it, and [`Place`] lists the phrases that are recognised.
+//! A procedure is a section or a subsection, with commands in `console` blocks. A block's prompt
+//! and the paragraph before it say where to run it, as [`Place`] describes.
 
 const PAGES: [&str; 7] = [
     include_str!("../../../../docs/servers/operate.md"),
@@ -25,15 +25,13 @@ const FENCE: &str = "```";
 /// The prompts of root and of an ordinary user. A line without one is a command's output.
 const PROMPTS: [&str; 2] = ["# ", "$ "];
 
-/// Where the commands of a block run, according to the paragraph before it.
+/// Where the commands of a block run.
 pub enum Place {
-    /// The paragraph ends with a phrase such as "On server 3:".
-    Server(u32),
-    /// It ends with "folder `certs`:", which only the operator's own machine has.
+    /// The prompt is `$`.
     Operator,
-    /// It ends with "on all hosts before the next one:", so they advance command by command.
-    AllInLockstep,
-    /// With any other ending, one machine runs the whole block before the next one begins.
+    /// The paragraph before the block ends with a phrase such as "On server 3:".
+    Server(u32),
+    /// Otherwise, one machine runs the whole block before the next one begins.
     AllInTurn,
 }
 
@@ -45,6 +43,8 @@ pub struct Block {
     pub commands: Vec<String>,
     /// The lines that they print.
     pub output: Vec<String>,
+    /// Whether the commands have the prompt of root.
+    needs_root: bool,
 }
 
 impl Block {
@@ -62,16 +62,16 @@ impl Block {
         }
 
         let last_paragraph = prose.trim().rsplit("\n\n").next().unwrap_or_default();
-        Some(Block { introduction: last_paragraph.replace('\n', " "), commands, output })
+        let introduction = last_paragraph.split_whitespace().collect::<Vec<_>>().join(" ");
+        let needs_root = transcript.trim_start().starts_with('#');
+        Some(Block { introduction, commands, output, needs_root })
     }
 
     pub fn place(&self) -> Place {
-        if let Some((_, id)) = self.introduction.split_once("On server ") {
-            Place::Server(id.trim_end_matches(':').parse().expect("an id ends the paragraph"))
-        } else if self.introduction.ends_with("folder `certs`:") {
+        if !self.needs_root {
             Place::Operator
-        } else if self.introduction.ends_with("on all hosts before the next one:") {
-            Place::AllInLockstep
+        } else if let Some((_, id)) = self.introduction.split_once("On server ") {
+            Place::Server(id.trim_end_matches(':').parse().expect("an id ends the paragraph"))
         } else {
             Place::AllInTurn
         }
@@ -79,7 +79,7 @@ impl Block {
 }
 
 /// The text of the section with this `heading`.
-fn section(heading: &str) -> &'static str {
+pub fn section(heading: &str) -> &'static str {
     PAGES
         .iter()
         .flat_map(|page| page.split("\n## "))
@@ -108,22 +108,22 @@ pub fn block(heading: &str, keyword: &str) -> Block {
         .unwrap_or_else(|| panic!("{heading:?} has no command with {keyword:?}"))
 }
 
-/// The `kvd.toml` that a section shows.
-fn configuration(heading: &str) -> &'static str {
-    let mut parts = section(heading).split(FENCE);
-    parts.find_map(|code| code.strip_prefix("toml")).expect("the section shows kvd.toml")
+/// The first file in this `language` that a section shows.
+pub fn file(heading: &str, language: &str) -> &'static str {
+    let mut blocks = section(heading).split(FENCE).skip(1).step_by(2);
+    blocks.find_map(|code| code.strip_prefix(language)).expect("the section shows such a file")
 }
 
 /// The manual's `kvd.toml` up to its list of members, adapted to server `id`.
 pub fn listed_server_options(id: u32) -> String {
     let (options, _members) =
-        configuration(SET_UP).split_once("[cluster]").expect("kvd.toml lists the members");
+        file(SET_UP, "toml").split_once("[cluster]").expect("kvd.toml lists the members");
     options.replace("id = 1", &format!("id = {id}"))
 }
 
 /// The manual's `kvd.toml` for a server that joins, adapted to server `id`.
 pub fn joining_server_options(id: u32) -> String {
-    configuration(REPLACE_SERVER).replace("id = 4", &format!("id = {id}"))
+    file(REPLACE_SERVER, "toml").replace("id = 4", &format!("id = {id}"))
 }
 
 /// `text` without what differs between two runs of a command: each number becomes 0, and each gap
