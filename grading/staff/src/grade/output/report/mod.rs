@@ -1,6 +1,6 @@
 //! The result of a submission. It is stored as `report.json`, from which all tables are made.
 //! [`describe`] puts it into words, and [`formats`] renders the files that the student gets, which
-//! docs/teaching/results.md lists.
+//! docs/reference/grader.md lists.
 //!
 //! The points are computed in three steps:
 //!
