@@ -72,6 +72,23 @@ fn ready_jobs(servers: &[jobs::Server]) -> Vec<Option<usize>> {
 }
 
 #[test]
+fn a_late_worker_loses_its_job() {
+    lab_test!(|| {
+        let harness = Harness::timed(3, |_group| Jobs::default()); // three servers
+        let clerk = harness.clerk();
+        clerk.call(Request::Put { body: "bake".into() }).unwrap();
+
+        let began = labrt::now();
+        let job = jobs::take(&clerk, 3000, began + Duration::from_secs(30)).unwrap();
+        assert_eq!(clerk.wait_within(Duration::from_secs(30), Query::Ready), Ok(1));
+        assert!(began.elapsed() >= Duration::from_secs(3), "the job has returned early");
+
+        assert_eq!(clerk.call(Request::Ack { receipt: job.receipt }), Ok(Reply::TooLate));
+        harness.end();
+    });
+}
+
+#[test]
 fn a_job_returns_at_its_time_and_an_idle_queue_writes_nothing() {
     lab_test!(|| {
         let harness = start_without_pauses("Test: a deadline");

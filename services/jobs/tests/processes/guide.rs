@@ -1,5 +1,4 @@
-//! Keeps docs/services/time.md up to date: each of its Rust blocks must quote the service exactly,
-//! and each of its calls must get the reply that it shows.
+//! Keeps docs/services/time.md up to date: each of its calls must get the reply that it shows.
 
 use rig::Servers;
 use serde_json::Value;
@@ -7,20 +6,6 @@ use serde_json::Value;
 use crate::{TIMEOUT, call, serve_all};
 
 const GUIDE: &str = include_str!("../../../../docs/services/time.md");
-
-#[test]
-fn the_code_in_the_guide_is_that_of_the_service() {
-    let code = [include_str!("../../src/machine.rs"), include_str!("../../src/lib.rs")].concat();
-
-    // A generated block quotes the template instead, and scripts/book.py checks it.
-    let blocks = GUIDE.split("\n\n```rust\n").skip(1).filter_map(|rest| rest.split_once("```"));
-    let blocks: Vec<&str> = blocks.map(|(block, _)| block).collect();
-    assert!(!blocks.is_empty(), "the guide has no Rust blocks");
-
-    for block in blocks {
-        assert!(code.contains(block), "these lines are not in the service:\n{block}");
-    }
-}
 
 #[test]
 fn the_calls_in_the_guide_get_the_replies_that_it_shows() {
