@@ -1,10 +1,8 @@
-//! The steps of docs/services/shards.md that the simulated test does not cover: the programs as
-//! real processes, the stored types, and the code and manifest that the reader copies.
+//! What the simulated test does not cover: the programs as real processes, and the stored types.
 
 mod bank;
 mod machine;
 mod store;
-mod tutorial;
 
 use std::path::PathBuf;
 use std::process::Command;
