@@ -143,6 +143,7 @@ fn run(script: &str, folder: &Path, target: &Path) -> String {
     bash.args(["-c", script]).current_dir(folder);
     bash.env("CARGO_TARGET_DIR", target).env("CARGO_BUILD_BUILD_DIR", target);
     bash.env("CARGO_NET_OFFLINE", "true").env("RUST_TEST_THREADS", "1");
+    bash.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0"); // a quicker build
     let output = bash.output().unwrap();
 
     let succeeded = output.status.success();
