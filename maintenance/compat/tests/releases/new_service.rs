@@ -2,6 +2,7 @@
 //! service, in a copy of the workspace.
 
 mod cluster;
+mod markdown;
 mod origin;
 mod pages;
 mod workspace;
@@ -12,13 +13,9 @@ use std::process::Command;
 
 use compat::{program, root};
 
-use cluster::{Cluster, certificates};
 use workspace::Workspace;
 
-const TUTORIAL: &str = include_str!("../../../../docs/services/tutorial.md");
-const CLIENTS_PAGE: &str = include_str!("../../../../docs/services/clients.md");
-const DETERMINISM_PAGE: &str = include_str!("../../../../docs/services/determinism.md");
-const UPGRADE_PAGE: &str = include_str!("../../../../docs/services/upgrade.md");
+const CRATE_REFERENCE: &str = include_str!("../../../../docs/reference/service-crate.md");
 
 /// The exit codes of `lab` and of a service's program.
 const PASS: i32 = 0;
@@ -53,101 +50,6 @@ fn names_that_a_service_cannot_have() {
     fs::create_dir(workspace.folder.join("services/votes")).unwrap();
     let error = workspace.expect_refusal("votes");
     assert!(error.contains("services/votes/Cargo.toml"), "{error}");
-}
-
-#[test]
-#[ignore = "endurance"]
-fn the_guide_leads_to_three_running_servers() {
-    // Create the service, add the tutorial's request `Take`, and run the tests.
-    let workspace = Workspace::new("page");
-    let created = run_ok(&mut workspace.new_service("stock"));
-    assert!(created.starts_with("services/stock is a replicated service"));
-    let (before_bug, _) = TUTORIAL.split_once("See it fail").unwrap();
-    workspace.apply_diffs(before_bug);
-    let tested = workspace.run_tests("stock");
-    assert!(tested.contains("... Passed --"), "{tested}");
-
-    // Real servers answer both an old request and the new one.
-    let program = workspace.target.join("debug/stock");
-    let cluster = Cluster::start(&program);
-    follow_calls(&cluster, TUTORIAL);
-
-    // Two servers are enough, whichever one has led.
-    cluster.servers.kill(1);
-    let pears = cluster.call(r#"{"Add":{"name":"pears","amount":5}}"#);
-    assert!(TUTORIAL.replace('\n', " ").contains(&format!("The cluster answers {pears},")));
-
-    // The count survives when all servers restart from their disks.
-    cluster.servers.kill(2);
-    cluster.servers.kill(3);
-    cluster.restart_each();
-    assert_eq!(cluster.call(r#"{"Read":{"name":"pears"}}"#), pears);
-
-    // The example client adds one pear.
-    let members = cluster.members();
-    let mut client = workspace.build_client("stock");
-    client.arg(&members).arg(certificates(&cluster.servers));
-    let printed = run_ok(&mut client);
-    assert!(CLIENTS_PAGE.contains(&format!("target/certs\n{printed}```")), "{printed}");
-
-    // A malformed request is a usage error.
-    run_expecting(ERROR, Command::new(&program).args(["call", "--cluster", &members, "Take"]));
-
-    follow_determinism_page(&workspace, &cluster);
-    follow_upgrade_page(&workspace, &cluster);
-}
-
-/// Edits a request of the tutorial's running service, which server 1 must refuse, and undoes that.
-fn follow_determinism_page(workspace: &Workspace, cluster: &Cluster) {
-    let path = workspace.folder.join("services/stock/src/machine.rs");
-    let original = fs::read_to_string(&path).unwrap();
-
-    follow_calls(cluster, DETERMINISM_PAGE);
-    workspace.apply_diffs(DETERMINISM_PAGE);
-    workspace.build("stock");
-    let refusal = cluster.refusal_at_restart(1);
-
-    let (_, output) = DETERMINISM_PAGE.split_once("target/1.log\n").unwrap();
-    for shown in output.lines().next().unwrap().split("[…]") {
-        assert!(refusal.contains(shown), "the page shows {shown:?}: {refusal}");
-    }
-
-    fs::write(&path, original).unwrap();
-    workspace.build("stock");
-    cluster.restart_each();
-}
-
-/// Changes the behaviour of the tutorial's running service, and then removes the old one.
-fn follow_upgrade_page(workspace: &Workspace, cluster: &Cluster) {
-    let (change, rest) = UPGRADE_PAGE.split_once("\n## Roll out").unwrap();
-    let (rollout, removal) = rest.split_once("\n## Remove the old").unwrap();
-
-    follow_calls(cluster, change);
-    workspace.apply_diffs(change);
-    workspace.run_tests("stock");
-    cluster.restart_each();
-
-    cluster.servers.wait_until("the activation", || {
-        cluster.call(r#"{"Read":{"name":"plums"}}"#);
-        cluster.servers.log(1).contains("version 1 of the service is active")
-    });
-    follow_calls(cluster, rollout);
-
-    cluster.run(&["snapshot"]);
-    workspace.apply_diffs(removal);
-    workspace.run_tests("stock");
-    cluster.restart_each();
-    assert_eq!(cluster.call(r#"{"Read":{"name":"plums"}}"#), "0");
-}
-
-/// Sends each request that follows `$ call` on a page, and expects the reply on the next line.
-fn follow_calls(cluster: &Cluster, page: &str) {
-    const PROMPT: &str = "\n$ call '";
-    assert!(page.contains(PROMPT));
-    for example in page.split(PROMPT).skip(1) {
-        let (request, rest) = example.split_once("'\n").unwrap();
-        assert_eq!(cluster.call(request), rest.lines().next().unwrap(), "{request}");
-    }
 }
 
 /// `--timed` edits the template by quoting it. The next test notices a stale edit too, but slowly.
@@ -218,9 +120,9 @@ fn a_service_outside_the_workspace() {
     let lints = fs::read_to_string(folder.join("stock/clippy.toml")).unwrap();
     assert!(lints.contains("SystemTime::now"), "{lints}");
 
-    // It optimises every crate that the tutorial recommends for a handwritten manifest.
+    // It optimises every crate that the manual recommends for a handwritten manifest.
     let manifest = fs::read_to_string(folder.join("stock/Cargo.toml")).unwrap();
-    let (_, table) = TUTORIAL.split_once("[profile.dev.package]\n").unwrap();
+    let (_, table) = CRATE_REFERENCE.split_once("[profile.dev.package]\n").unwrap();
     for line in table.lines().take_while(|line| *line != "```") {
         let setting = line.split_once(" #").map_or(line, |(setting, _comment)| setting);
         assert!(manifest.lines().any(|written| written == setting), "no {setting}:\n{manifest}");

@@ -28,8 +28,8 @@ fn every_shown_change_fits_the_code() {
     let mut checked = 0;
     for page in markdown_files(&workspace.join("docs")) {
         let mut text = fs::read_to_string(&page).expect("a page is text");
-        if page.ends_with("services/upgrade.md") || page.ends_with("services/determinism.md") {
-            // These pages go on editing the tutorial's service.
+        if page.ends_with("services/upgrade.md") {
+            // This page goes on editing the tutorial's service.
             text.insert_str(0, &fs::read_to_string(page.with_file_name("tutorial.md")).unwrap());
         }
 

@@ -65,16 +65,31 @@ impl Workspace {
         for block in page.split("```").filter_map(|block| block.strip_prefix("diff\n")) {
             let mut hunks = block.split("\n@@");
             let (_, file) = hunks.next().unwrap().split_once("+++ b/").unwrap();
-            let path = self.folder.join(file);
-
-            let mut text = fs::read_to_string(&path).unwrap();
             for hunk in hunks {
-                let old_lines = hunk_without('+', hunk);
-                assert_eq!(text.matches(&old_lines).count(), 1, "in {file}:\n{old_lines}");
-                text = text.replace(&old_lines, &hunk_without('-', hunk));
+                self.replace(file, &hunk_without('+', hunk), &hunk_without('-', hunk));
             }
-            fs::write(path, text).unwrap();
         }
+    }
+
+    /// Replaces a text that a file has exactly once.
+    pub(super) fn replace(&self, file: &str, old: &str, new: &str) {
+        let path = self.folder.join(file);
+        let text = fs::read_to_string(&path).unwrap();
+        assert_eq!(text.matches(old).count(), 1, "in {file}:\n{old}");
+        fs::write(path, text.replace(old, new)).unwrap();
+    }
+
+    pub(super) fn append(&self, file: &str, code: &str) {
+        let path = self.folder.join(file);
+        let text = fs::read_to_string(&path).unwrap();
+        fs::write(path, text + code).unwrap();
+    }
+
+    /// Adds one of the workspace's dependencies to this table of a service's manifest.
+    pub(super) fn add_dependency(&self, service: &str, table: &str, name: &str) {
+        let manifest = format!("services/{service}/Cargo.toml");
+        let header = format!("[{table}]\n");
+        self.replace(&manifest, &header, &format!("{header}{name}.workspace = true\n"));
     }
 
     /// Builds the server and the tests of a service, and returns the program of the tests.
