@@ -1,4 +1,4 @@
-//! The index of docs/services/stored-types.md, which no snapshot stores.
+//! The index of docs/reference/stored-types.md, which no snapshot stores.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;

@@ -380,7 +380,7 @@ fn json_stores_a_type_that_is_refused_without_it() {
     });
 }
 
-/// The way out that docs/services/stored-types.md describes: a machine with a `Snapshot` of its
+/// The way out that docs/reference/stored-types.md describes: a machine with a `Snapshot` of its
 /// own.
 #[test]
 fn a_hand_written_snapshot_repairs_an_existing_group() {
