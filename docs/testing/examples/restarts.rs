@@ -46,7 +46,7 @@ fn another_server_leads_after_a_restart_3c() {
         let old_leader = fixture.leader();
         fixture.restart_all();
 
-        // This is false if the command line selects the seeds.
+        // This is false under any other seed that the command line selects.
         if runner::current().is_pinned_to(17) {
             assert_ne!(fixture.leader(), old_leader, "seed 17 no longer changes the leader");
         }
