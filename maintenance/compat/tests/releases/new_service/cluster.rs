@@ -82,7 +82,11 @@ impl Cluster {
     }
 
     fn spawn(&self, id: usize) {
-        let mut server = serve(&self.servers, id);
+        // The log gets the standard output too, as systemd's journal does.
+        let command = serve(&self.servers, id);
+        let mut server = Command::new("sh");
+        server.args(["-c", r#"exec "$@" >&2"#, "sh"]);
+        server.arg(command.get_program()).args(command.get_args());
         if self.serves_despite_differences.get() {
             server.env("RSM_SERVE_DESPITE_DIFFERENCES", "1");
         }
@@ -159,7 +163,8 @@ impl Cluster {
             Some(other) => panic!("this test cannot imitate `systemctl {other}`"),
             None => {
                 let metrics = metrics_address(&self.servers, id).to_string();
-                let local = command.replace(" /", " ./").replace("127.0.0.1:9479", &metrics);
+                let local = command.replace(" /usr/", " usr/").replace(" /var/", " var/");
+                let local = local.replace("127.0.0.1:9479", &metrics);
                 let script = format!("journalctl() {{ cat ../{id}.log; }}\n{local}");
                 return self.run_script(&host(&self.servers, id), &script);
             }

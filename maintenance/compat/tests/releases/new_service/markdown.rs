@@ -8,6 +8,12 @@ pub(super) fn section<'a>(page: &'a str, title: &str) -> &'a str {
     rest.split_once("\n## ").map_or(rest, |(section, _)| section)
 }
 
+/// The item with this number in the only numbered list of a text.
+pub(super) fn item(text: &str, number: usize) -> &str {
+    let (_, rest) = text.split_once(&format!("\n{number}. ")).expect("the list has that item");
+    rest.split_once(&format!("\n{}. ", number + 1)).map_or(rest, |(item, _)| item)
+}
+
 /// The content of each fenced block in this language.
 pub(super) fn blocks<'a>(text: &'a str, language: &str) -> Vec<&'a str> {
     let parts = text.split("```");
@@ -35,8 +41,8 @@ pub(super) fn follow_commands(cluster: &Cluster, text: &str) {
             None => cluster.run_on_workstation(&command),
         };
 
-        // These print times and the numbers of log entries, which differ from run to run.
-        let has_varying_digits = command.starts_with("journalctl") || command.contains("snapshot");
+        // The numbers of log entries differ from run to run.
+        let has_varying_digits = command.contains("snapshot");
         let comparable = |text: &str| {
             let mut text = text.to_owned();
             text.retain(|c| !(c.is_whitespace() || has_varying_digits && c.is_ascii_digit()));

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use super::cluster::{Cluster, certificates};
-use super::markdown::{blocks, follow_calls, follow_commands, section};
+use super::markdown::{blocks, follow_calls, follow_commands, item, section};
 use super::workspace::Workspace;
 use super::{CRATE_REFERENCE, ERROR, run_expecting, run_ok};
 
@@ -57,6 +57,7 @@ fn the_guide_leads_to_three_running_servers() {
 
     follow_clients_page(&workspace, &cluster);
     go_back_from_an_edited_request(&workspace, &cluster);
+    go_forward_with_an_edited_request(&workspace, &cluster);
     keep_the_state_of_the_leader(&workspace, &cluster);
     follow_upgrade_page(&workspace, &cluster);
 }
@@ -116,9 +117,53 @@ fn go_back_from_an_edited_request(workspace: &Workspace, cluster: &Cluster) {
     cluster.upgrade(2);
     assert_eq!(cluster.servers.exit_code(2), Some(ERROR));
 
-    follow_commands(cluster, section(DIFFERENCES_PAGE, "Find your case"));
-    follow_commands(cluster, section(DIFFERENCES_PAGE, "A new build exits or withdraws"));
-    check_the_repair(cluster);
+    expect_answer(cluster, "host1", "served");
+    expect_answer(cluster, "host2", "refused");
+    expect_answer(cluster, "host3", "untouched");
+
+    let repair = section(DIFFERENCES_PAGE, "Go back to the previous build");
+    for number in 1..=3 {
+        follow_commands(cluster, item(repair, number));
+    }
+    check_the_repair(cluster, item(repair, 4));
+}
+
+/// Lets the same faulty build lead, so that a client sees its result, and repairs that.
+fn go_forward_with_an_edited_request(workspace: &Workspace, cluster: &Cluster) {
+    cluster.upload("stock");
+    cluster.run(&["snapshot"]);
+    cluster.clear_logs();
+    cluster.upgrade(1);
+    cluster.wait_until_ready(1);
+    cluster.let_lead(1);
+
+    cluster.call(r#"{"Add":{"name":"kiwis","amount":2}}"#);
+    assert_eq!(cluster.call(r#"{"Take":{"name":"kiwis","amount":3}}"#), "2");
+    cluster.call(r#"{"Read":{"name":"kiwis"}}"#);
+    cluster.wait_until_withdrawn(2);
+    cluster.wait_until_withdrawn(3);
+
+    let servers = &cluster.servers;
+    servers.wait_until("the election in the log", || servers.log(1).contains("(this server)"));
+    expect_answer(cluster, "host1", "led");
+
+    let repair = section(DIFFERENCES_PAGE, "Go forward with the new build");
+    follow_commands(cluster, item(repair, 1));
+    follow_commands(cluster, item(repair, 2));
+    follow_commands(cluster, &item(repair, 1).replace("host2", "host3"));
+
+    workspace.build("stock");
+    cluster.upload("stock.fixed");
+    follow_commands(cluster, item(repair, 3));
+    follow_on_every_host(cluster, item(repair, 4));
+    assert_eq!(cluster.call(r#"{"Read":{"name":"kiwis"}}"#), "0");
+    check_the_repair(cluster, item(repair, 5));
+}
+
+/// Runs the command that tells what the new build has done on a host.
+fn expect_answer(cluster: &Cluster, host: &str, answer: &str) {
+    let example = section(DIFFERENCES_PAGE, "Find your repair").replace("host1", host);
+    follow_commands(cluster, &example.replace("\nserved\n", &format!("\n{answer}\n")));
 }
 
 /// Rolls out a build whose `Add` gives each server another count, and repairs that.
@@ -138,27 +183,33 @@ fn keep_the_state_of_the_leader(workspace: &Workspace, cluster: &Cluster) {
     cluster.wait_until_withdrawn(2);
 
     // The option lasts for a single start.
-    follow_commands(cluster, section(DIFFERENCES_PAGE, "Serve despite a difference"));
+    follow_commands(cluster, section(TYPES_REFERENCE, "Serve despite a difference"));
     cluster.restart(1);
     cluster.wait_until_withdrawn(1);
 
-    let repair = section(DIFFERENCES_PAGE, "Servers with the same build withdraw");
-    follow_commands(cluster, repair);
-    follow_commands(cluster, &repair[repair.find("\n4. ").unwrap()..].replace("host1", "host2"));
+    let repair = section(DIFFERENCES_PAGE, "Keep the leader's state");
+    for number in 2..=4 {
+        follow_commands(cluster, item(repair, number));
+    }
+    follow_commands(cluster, &item(repair, 4).replace("host1", "host2"));
     workspace.build("stock");
     cluster.roll_out();
     assert_eq!(cluster.call(r#"{"Read":{"name":"dates"}}"#), dates);
-    check_the_repair(cluster);
+    check_the_repair(cluster, item(repair, 5));
 }
 
 /// Lets the servers compare a reply about the figs, and runs the page's check on every host.
-fn check_the_repair(cluster: &Cluster) {
+fn check_the_repair(cluster: &Cluster, check: &str) {
     for _ in 0..2 {
         assert_eq!(cluster.call(r#"{"Read":{"name":"figs"}}"#), "2");
     }
-    let check = section(DIFFERENCES_PAGE, "Check the repair");
+    follow_on_every_host(cluster, check);
+}
+
+/// Runs the commands that a text shows for the first host on one host after the other.
+fn follow_on_every_host(cluster: &Cluster, text: &str) {
     for host in ["host1", "host2", "host3"] {
-        follow_commands(cluster, &check.replace("host1", host));
+        follow_commands(cluster, &text.replace("host1", host));
     }
 }
 
@@ -175,9 +226,7 @@ fn follow_upgrade_page(workspace: &Workspace, cluster: &Cluster) {
     cluster.upload("stock");
     follow_commands(cluster, part("Roll out the build"));
     follow_commands(cluster, part("Go back"));
-    for host in ["host1", "host2", "host3"] {
-        follow_commands(cluster, &part("Roll out the build").replace("host1", host));
-    }
+    follow_on_every_host(cluster, part("Roll out the build"));
     follow_commands(cluster, part("Activate it"));
 
     follow_commands(cluster, part("Remove the old behaviour"));
