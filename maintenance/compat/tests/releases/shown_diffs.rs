@@ -27,6 +27,10 @@ fn every_shown_change_fits_the_code() {
 
     let mut checked = 0;
     for page in markdown_files(&workspace.join("docs")) {
+        if page.ends_with("teaching/several-groups.md") {
+            continue; // it edits the files of another page, and .ci/own-lab follows both
+        }
+
         let mut text = fs::read_to_string(&page).expect("a page is text");
         if page.ends_with("services/upgrade.md") {
             // This page goes on editing the tutorial's service.
