@@ -14,6 +14,7 @@ const DIFFERENCES_PAGE: &str = include_str!("../../../../../docs/services/differ
 const UPGRADE_PAGE: &str = include_str!("../../../../../docs/services/upgrade.md");
 const TYPES_PAGE: &str = include_str!("../../../../../docs/services/stored-types.md");
 const TYPES_REFERENCE: &str = include_str!("../../../../../docs/reference/stored-types.md");
+const RSM_REFERENCE: &str = include_str!("../../../../../docs/reference/rsm.md");
 
 const MACHINE: &str = "services/stock/src/machine.rs";
 const CLIENT: &str = "services/stock/examples/stock_client.rs";
@@ -183,7 +184,7 @@ fn keep_the_state_of_the_leader(workspace: &Workspace, cluster: &Cluster) {
     cluster.wait_until_withdrawn(2);
 
     // The option lasts for a single start.
-    follow_commands(cluster, section(TYPES_REFERENCE, "Serve despite a difference"));
+    follow_commands(cluster, section(RSM_REFERENCE, "Serve despite a difference"));
     cluster.restart(1);
     cluster.wait_until_withdrawn(1);
 
