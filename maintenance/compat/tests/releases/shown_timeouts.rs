@@ -29,6 +29,7 @@ fn main() -> std::process::ExitCode {
     daemon::App::plain(Planner::default())
         .extend(|server| {
             server.rsm().set_timeout(Duration::from_secs(10));
+            server.rsm().set_max_unexecuted(5); // the backlog limit
             Vec::new() // no further RPC services
         })
         .main()
