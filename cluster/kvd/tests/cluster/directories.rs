@@ -18,6 +18,9 @@ const EXIT_RESTART: i32 = 1;
 /// The exit code after which a server stays down until an operator has looked at it.
 const EXIT_NEEDS_OPERATOR: i32 = 2;
 
+/// `init` saves the initial state as a snapshot with this index, so the log's entries follow it.
+const FIRST_SNAPSHOT_INDEX: u64 = 1;
+
 impl Servers {
     /// Puts `volume` at the path of a server's data directory, without stopping the server. The
     /// server is paused meanwhile, because a mount is one step and this takes two.
@@ -194,12 +197,13 @@ fn a_crashed_server_keeps_the_last_copy_of_a_write() {
     copy_files(&servers.data(2), &stale);
     servers.signal(2, "CONT");
 
-    // Each write takes at least one entry, so this index is beyond the end of the copy.
-    let beyond = wal::check(&stale).unwrap().entries as u64 + 1;
+    // After its crash, server 1 defends only the entries that it has saved as committed. So wait
+    // until those include one that the copy lacks.
+    let last_in_copy = FIRST_SNAPSHOT_INDEX + wal::check(&stale).unwrap().entries as u64;
     for _ in 0..3 {
         servers.put(1, "only on server 1");
     }
-    servers.wait_for_commit(1, beyond);
+    servers.wait_for_commit(1, last_in_copy + 1);
 
     // Form the stale majority.
     servers.kill(1);
