@@ -144,6 +144,12 @@ fn run(script: &str, folder: &Path, target: &Path) -> String {
     bash.env("CARGO_TARGET_DIR", target).env("CARGO_BUILD_BUILD_DIR", target);
     bash.env("CARGO_NET_OFFLINE", "true").env("RUST_TEST_THREADS", "1");
     bash.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0"); // a quicker build
+
+    // `cargo lab test` sets these for this test, and they would change what the page's tests print.
+    for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("LAB_")) {
+        bash.env_remove(name);
+    }
+
     let output = bash.output().unwrap();
 
     let succeeded = output.status.success();

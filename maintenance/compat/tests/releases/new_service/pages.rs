@@ -256,7 +256,9 @@ fn a_refused_change_of_a_type_is_repaired() {
     cluster.upgrade(1);
     assert_eq!(cluster.servers.exit_code(1), Some(ERROR));
     let log = cluster.servers.log(1);
-    assert!(mistake.replace('\n', " ").contains(log.lines().last().unwrap()), "{log}");
+    // Other threads may log until the process has gone, so the message need not be the last line.
+    let message = log.lines().find(|line| line.starts_with("Depot: ")).expect(&log);
+    assert!(mistake.replace('\n', " ").contains(message), "{log}");
 
     // The repaired build has the old data.
     workspace.apply_diffs(repair);
